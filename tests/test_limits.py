@@ -14,109 +14,121 @@ from tests.source_files import files_with, module_name, python_files, tree_of
 
 CONTAINERS = {"deque", "OrderedDict", "Queue", "LifoQueue", "PriorityQueue", "SimpleQueue"}
 EXEMPT = {  # queues that are bounded by something that is counted elsewhere
-    "gateway.pipeline.flow.outbox.Outbox._chunk": "one read of READ_BYTES_MAX, handed out before the next",
-    "gateway.pipeline.journal.jobs.Jobs._waiting": (
-        "one piece of thinning for each lane, and only in virtual time"
-    ),
-    "gateway.disk.writer.Writer.latencies_ns": "a ring for percentiles: nothing is lost",
-    "gateway.disk.writer.Writer._finished": "groups of the journal's buffer, counted there",
+    "gateway.pipeline.flow.outbox.Outbox._chunk": "one read of READ_BYTES_MAX, consumed before the next read",
+    "gateway.pipeline.journal.jobs.Jobs._waiting": "one thinning job per lane, and only in virtual time",
+    "gateway.disk.writer.Writer.latencies_ns": "a ring buffer for percentiles: no data is lost",
+    "gateway.disk.writer.Writer._finished": "groups from the journal's buffer, counted there",
     "gateway.disk.writer.Writer._due": "callbacks of these groups",
-    "gateway.disk.writer.Writer._deletions": "segments of the journal, each once",
+    "gateway.disk.writer.Writer._deletions": "at most one entry per journal segment",
     "gateway.disk.writer.Writer._jobs": "one for each new segment",
-    "gateway.pipeline.journal.query_cache.QueryCache._last_values": "HELD_MAX, a memory that may forget",
-    "gateway.pipeline.journal.query_cache.QueryCaches._caches": "QUESTIONS_MAX, a memory that may forget",
+    "gateway.pipeline.journal.query_cache.QueryCache._last_values": "LAST_VALUES_CACHE_MAX, a cache",
+    "gateway.pipeline.journal.query_cache.QueryCaches._caches": "CACHED_QUERIES_MAX, a cache",
     "gateway.pipeline.journal.historian.Historian._corrected_indexes": "a cache, see DECODED_MAX",
     "gateway.cluster.condition.Conditions._committed": "4, its maxlen",
     "drivers.opcua.history.past_events.EventRecorder._waiting": "WAITING_MAX, then the oldest are written",
-    "gateway.pipeline.windows.late.LateGroup._spans": "those that are younger than `late`: LATE_SPANS_MAX",
+    "gateway.pipeline.windows.late.LateGroup._spans": "spans younger than `late`: LATE_SPANS_MAX",
     "gateway.pipeline.windows.engine.TimeWindows._ready": "one for each group",
     "gateway.pipeline.windows.engine.TimeWindows._completed": "spans that ended during a restart, each once",
-    "gateway.pipeline.windows.engine.TimeWindows._backfill_queue": "groups whose beginnings may be missing",
-    "gateway.pipeline.windows.backfill.WindowBackfill._waiting": "one for each source, once",
-    "gateway.core.rates.Rates._samples": "a ring of seconds: nothing is lost",
-    "gateway.pipeline.status.status._Notices.last": "a ring of recent log records",
+    "gateway.pipeline.windows.engine.TimeWindows._backfill_queue": "groups whose first values may be missing",
+    "gateway.pipeline.windows.backfill.WindowBackfill._waiting": "at most one entry per source",
+    "gateway.core.rates.Rates._samples": "a ring buffer of per-second samples: no data is lost",
+    "gateway.pipeline.status.status._Notices.last": "a ring buffer of recent log records",
     "gateway.uplink.mqtt.record_sender.RecordSender._blocks": "the messages of one record",
-    "drivers.can.canopen.node.Node._echoes": "ECHOES, a memory that may forget",
+    "drivers.can.canopen.node.Node._echoes": "ECHOES, the oldest are discarded",
     "drivers.can.canopen.node.Node._requests": "at most `commands_at_once` of its device",
     "drivers.fhir.rest.destination.FhirDestination._free": "`connections` of the destination",
-    "gateway.api.management.job.Job.lines": "LINES_MAX, the last ones",
+    "gateway.api.management.job.Job.lines": "LINES_MAX, the most recent lines",
     "gateway.api.management.gateway_link.GatewayLink._notes": "NOTES_MAX, one a minute for each application",
     "drivers.fhir.rest.order_keys.LinkedNumbers._groups": "NUMBERS_MAX, a cache",
     "drivers.hl7.sent_ids.SentIds._ids": "IDS_MAX, a cache",
-    "drivers.hl7.receiver.RecentControlIds._known": "KNOWN_MAX, a memory that may forget",
+    "drivers.hl7.receiver.RecentControlIds._known": "RECENT_IDS_MAX, the oldest are discarded",
     "drivers.hl7.inbound.InboundConnection._waiting": "WAITING_MAX, then nothing more is read from "
     "the sender",
-    "gateway.uplink.mqtt.document_messages.DocumentMessages._waiting": "one of each queue of documents",
-    "gateway.uplink.sparkplug.message_sender.MessageSender.out": "one birth, or the messages of one record",
+    "gateway.uplink.mqtt.document_messages.DocumentMessages._waiting": "one per document queue",
+    "gateway.uplink.sparkplug.message_sender.MessageSender.out": (
+        "one birth message, or the messages of one record"
+    ),
     "gateway.uplink.sparkplug.message_sender.MessageSender.unconfirmed": "uplink_in_flight, as with MQTT",
-    "gateway.uplink.bandwidth.BandwidthEstimate._blocks": "_BLOCKS_MAX, a part of what is in flight",
-    "gateway.uplink.bandwidth._Window._sums": "the last seconds, in steps of 20 ms",
-    "gateway.pipeline.delivery.network_link_monitor.NetworkLinkMonitor.history": "a ring of a day for people",
-    "gateway.uplink.congestion_window.CongestionWindow._probes": "MARKS_MAX round trips",
+    "gateway.uplink.bandwidth.BandwidthEstimate._blocks": "_BLOCKS_MAX, a subset of the data in flight",
+    "gateway.uplink.bandwidth._Window._sums": "the last few seconds, in steps of 20 ms",
+    "gateway.pipeline.delivery.network_link_monitor.NetworkLinkMonitor.history": (
+        "a ring buffer of one day, for display"
+    ),
+    "gateway.uplink.congestion_window.CongestionWindow._probes": "PROBES_MAX round trips",
     "gateway.uplink.mqtt.wire.incoming._Lane.order": "bounded by our Receive Maximum",
-    "gateway.uplink.mqtt.wire.outgoing.Outgoing.waiting": "a part of the messages in flight",
+    "gateway.uplink.mqtt.wire.outgoing.Outgoing.waiting": "a subset of the messages in flight",
     "gateway.uplink.mqtt.wire.outgoing.Outgoing.refusals": "messages in flight, emptied by the uplink",
     "gateway.uplink.mqtt.wire.session.ClientSession.refusals": "the same queue",
     "gateway.features.alarms.alarm.ChangeWindow._samples": "SAMPLES_MAX for each rate alarm",
-    "gateway.features.alarms.flood.FloodCounter._steps": "steps of ten seconds in ten minutes",
+    "gateway.features.alarms.flood.FloodCounter._steps": "ten-second buckets covering ten minutes",
     "gateway.aio.detached_worker.DetachedWorker._calls": "its owner waits for each call",
     "gateway.features.documents.transfer_audit.AuditTrail._waiting": (
-        "WAITING_MAX, then the audit counts them"
+        "WAITING_MAX, then further records are only counted"
     ),
     "gateway.features.documents.queue.DocumentQueue._times": "TIMES_MAX, one a minute",
-    "gateway.core.frames.FrameLog._ring": "a ring for people while they look",
+    "gateway.core.frames.FrameLog._ring": "a ring buffer, filled only while a user is watching",
     "gateway.client.commands.CommandExecutor._selections": "SELECTIONS_MAX, a Bound of each driver",
-    "gateway.client.commit_acknowledger.CommitAcknowledger._pending": "what a device sends unacknowledged",
-    "gateway.client.backpressure_buffer.HeldBack._items": "most, a Bound of each driver",
+    "gateway.client.commit_acknowledger.CommitAcknowledger._pending": (
+        "limited by how much a device sends without acknowledgement"
+    ),
+    "gateway.client.backpressure_buffer.HeldBack._items": "the `most` argument, a Bound of each driver",
     "drivers.modbus.wire.line_server_session.LineServerSession._slots": "QUEUED_MAX for a connection",
-    "drivers.can.wire.j1939.sending.Sender._waiting": "WAITING_MAX, messages of commands",
-    "drivers.iec104.event_encoder.EventEncoder._ready": "what one session did not confirm",
-    "drivers.iec104.wire.window.SendWindow.waiting": "queue_max; no driver yet",
-    "drivers.iec104.wire.window.SendWindow.in_flight": "k",
-    "drivers.iec104.wire.window.ReceiveWindow._arrivals": "UNACKNOWLEDGED_MAX; no driver yet",
+    "drivers.can.wire.j1939.sending.Sender._waiting": "WAITING_MAX command messages",
+    "drivers.iec104.event_encoder.EventEncoder._ready": "the unacknowledged events of one session",
+    "drivers.iec104.wire.window.SendWindow.waiting": "queue_max",
+    "drivers.iec104.wire.window.SendWindow.in_flight": "the protocol parameter k",
+    "drivers.iec104.wire.window.ReceiveWindow._arrivals": "UNACKNOWLEDGED_MAX",
     "drivers.opcua.client.intake.Intake._receipts": "RECEIPTS_MAX, its maxlen",
     "drivers.opcua.client.subscriptions.Subscription.republished": "REPUBLISH_MAX, its maxlen",
     "drivers.opcua.subscriptions.clients.Client._requests": "publish_requests_max for a session",
     "drivers.opcua.subscriptions.clients.Client.notices": "its maxlen",
-    "drivers.opcua.subscriptions.subscriptions.Subscriptions._ending": "items of gone subscriptions",
-    "drivers.opcua.subscriptions.subscriptions.Subscriptions._resending": "subscriptions, each once",
-    "gateway.api.management.recent_values.RecentValues._rows": "SAMPLES, a ring of the last minutes",
-    "gateway.api.management.jobs.Job.lines": "LINES_MAX, what a tool said last",
-    "gateway.pipeline.status.recent_logs.RecentLogs._lines": "LINES_MAX, a ring of recent log records",
+    "drivers.opcua.subscriptions.subscriptions.Subscriptions._ending": "items of deleted subscriptions",
+    "drivers.opcua.subscriptions.subscriptions.Subscriptions._resending": (
+        "at most one entry per subscription"
+    ),
+    "gateway.api.management.recent_values.RecentValues._rows": (
+        "SAMPLES, a ring buffer of the last few minutes"
+    ),
+    "gateway.api.management.jobs.Job.lines": "LINES_MAX in job.py, a tool's most recent output",
+    "gateway.pipeline.status.recent_logs.RecentLogs._lines": "LINES_MAX, a ring buffer of recent log records",
     "drivers.dnp3.wire.link_layer.LinkLayer._responses": "SEGMENTS_MAX",
     "drivers.dnp3.wire.link_layer.LinkLayer._waiting": "SEGMENTS_MAX",
     "drivers.dnp3.wire.link_layer.LinkLayer._unconfirmed": "SEGMENTS_MAX",
     "drivers.dnp3.wire.master.MasterSession._queue": "requests_max",
-    "drivers.dnp3.wire.outstation.OutstationSession._out": "ANSWERS_MAX, its maxlen",
-    "drivers.dnp3.wire.reading.ReadResponseBuilder._blocks": "the points of an outstation, once",
-    "drivers.iec104.one_shot_client.OneShotClient._received": "of a tool, which ends at HEARD_MAX",
-    "gateway.cluster.store.Store._changes": "a ring for those who watch from a revision: they are told",
-    "gateway.cluster.wire.sessions.BaseSession._out": "one frame for each of a few answers",
+    "drivers.dnp3.wire.outstation.OutstationSession._out": "QUEUED_RESPONSES_MAX, its maxlen",
+    "drivers.dnp3.wire.reading.ReadResponseBuilder._blocks": "each point of an outstation at most once",
+    "drivers.iec104.one_shot_client.OneShotClient._received": (
+        "RECEIVED_MAX, then the tool closes the connection"
+    ),
+    "gateway.cluster.store.Store._changes": "a ring buffer for watchers, which are notified of gaps",
+    "gateway.cluster.wire.sessions.BaseSession._out": "one frame for each of a few responses",
     "gateway.cluster.storage.engines.nats_log.Subscription._messages": (
-        "flow control: the server waits for `_go_on`"
+        "flow control: the server waits for `_acknowledge_flow_control`"
     ),
     "gateway.cluster.storage.engines.nats_writer.LogWriter._queue": "one write for each call in progress",
     "gateway.cluster.storage.sites.agreement.coordinator.Coordinator._unannounced": (
-        "write names of calls in progress"
+        "the write names of calls in progress"
     ),
     "gateway.cluster.consensus.paxos.leader.Leader._waiting": "undecided_bytes",
     "gateway.cluster.consensus.pbft.requests.Requests._waiting": "waiting_max",
     "gateway.cluster.consensus.agenda.Agenda._writes": "writes in progress: undecided_bytes",
     "gateway.cluster.consensus.reads.Reads._queue": "reads_max",
     "gateway.cluster.consensus.raft.leadership.Leadership._sent": (
-        "a ring of heartbeats, needed for the lease"
+        "a ring buffer of heartbeats, needed for the lease"
     ),
     "gateway.cluster.consensus.raft.progress.Progress._in_flight": "in_flight_max",
     "gateway.features.demo.whole_plant.readings.Readings._events_ms": (
-        "the plant's checker: at most SHOWN_MAX"
+        "the demo plant's checker: at most HISTORY_MAX"
     ),
-    "gateway.features.demo.whole_plant.readings.Readings._history": "the plant's checker: at most SHOWN_MAX",
-    "gateway.features.demo.cluster._Demo._events": "a ring of what the demo shows last",
-    "gateway.features.demo.cluster._Demo._write_counts": "as above",
-    "gateway.features.demo.mqtt_client.MqttClient._messages": "of the demo",
+    "gateway.features.demo.whole_plant.readings.Readings._history": (
+        "the demo plant's checker: at most HISTORY_MAX"
+    ),
+    "gateway.features.demo.cluster._Demo._events": "a ring buffer of the demo's most recent events",
+    "gateway.features.demo.cluster._Demo._write_counts": "a ring buffer of the demo's recent write counts",
+    "gateway.features.demo.mqtt_client.MqttClient._messages": "used only by the demo",
     "firmware_bridge.wire.session.SmpSession._lines": "the lines of one message",
     "firmware_bridge.wire.session.SmpSession._queue": "one request for each scan in progress",
-    "drivers.modbus.tools.board.Board.latest": "a ring of what the simulator shows last",
+    "drivers.modbus.tools.board.Board.latest": "a ring buffer of the simulator's most recent output",
 }
 
 

@@ -485,7 +485,7 @@ def test_link_frames_are_captured_and_read() -> None:
     assert isinstance(body, dict)
     assert [frame["text"] for frame in body["frames"]] == ["frame 3"]
     request_json(source, b"PUT", "/v1/links/plc/frames")
-    assert source.watched == {"plc": 60 * 10**9}, "a minute, unless told"
+    assert source.watched == {"plc": 60 * 10**9}, "the default is one minute"
     request_json(source, b"PUT", "/v1/links/plc/frames?for=0s")
     assert source.watched == {"plc": 0}
 

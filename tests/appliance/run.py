@@ -303,7 +303,7 @@ class Lifecycle(FleetMember):
         output = self.machine.run("gateway", "service", "status", check=False)
         assert "the previous version is still running" in output, output
         assert self.linked_release() != release, "the package did not become the current release"
-        assert self.pid() == before, "an update must not stop what runs over a configuration it refuses"
+        assert self.pid() == before, "an update that rejects the configuration must not stop the gateway"
         self.machine.run("systemctl", "restart", "edge-gateway", check=False)
         until(lambda: self.machine.show("ActiveState") == "failed", "it is down for good", within_s=WAIT_S)
         assert self.machine.show("ExecMainStatus") == "78"

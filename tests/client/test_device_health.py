@@ -21,7 +21,7 @@ def test_device_is_demoted_after_consecutive_failures() -> None:
     assert device.state == "ok"
     assert [device.failed("no answer", at * S) for at in (1, 2)] == [False, False]
     device.answered()
-    assert device.state == "degraded", "whoever knows that all is well again takes the reason away"
+    assert device.state == "degraded", "the caller must clear the reason after recovery"
     assert [device.failed("no answer", at * S) for at in (3, 4, 5)] == [False, False, True]
     assert (device.state, device.reason, device.failure_count) == ("demoted", "no answer", 5)
     assert device.is_left_alone(35 * S - 1)
@@ -47,14 +47,16 @@ def test_unresponsive_devices_get_a_limited_share_of_the_line() -> None:
         count * UNRESPONSIVE_SHARE * 2 * S for count in (1, 2, 3)
     ]
     devices[0].demote(0, took_ns=S // 100)
-    assert devices[0].asked_again_ns == UNREACHABLE_RETRY_NS, "somebody on the way says so at once"
+    assert devices[0].asked_again_ns == UNREACHABLE_RETRY_NS, (
+        "an intermediary reports the failure immediately"
+    )
 
 
 def test_device_that_never_responded_while_others_do_is_absent() -> None:
     for drops_absent in (True, False):
         line = SharedLinkState(drops_absent=drops_absent)
         present, absent = (DeviceHealth(name, demote=DEMOTE, line=line) for name in "ab")
-        assert not absent.failed("no answer", 0), "nobody has answered yet"
+        assert not absent.failed("no answer", 0), "no device has responded yet"
         present.answered()
         assert absent.failed("no answer", S) is drops_absent
         assert not present.failed("no answer", S)

@@ -231,7 +231,7 @@ def test_lost_connection_is_reported_once_and_reopened(caplog: pytest.LogCapture
         plant.cut()
         await asyncio.sleep(60 + CLOSE_TIMEOUT_S)
         assert {text for _value, text in shown.points.values()} == {"bad/comm-lost"}
-        assert [len(shown.for_tag(tag)) for tag in ("level", "valve")] == [2, 2], "told once"
+        assert [len(shown.for_tag(tag)) for tag in ("level", "valve")] == [2, 2], "reported once"
         assert "refused" in driver.offline_reason("d")
         report = driver.report(now_ns())
         assert report.state is not LinkState.UP
@@ -269,7 +269,7 @@ def test_shutdown_is_not_reported_as_a_loss() -> None:
         assert len(lost) == 1
         task.cancel()
         await asyncio.wait([task])
-        assert len(lost) == 1, "it says nothing about the devices"
+        assert len(lost) == 1, "cancellation is not reported as a lost connection"
 
     run(main())
 

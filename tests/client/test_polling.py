@@ -93,14 +93,14 @@ def test_unresponsive_device_goes_bad_is_polled_less_often_and_recovers() -> Non
         rig.unresponsive.add("a")
         await asyncio.sleep(1)
         assert rig.sink.points["a/fast"] == (None, "bad/comm-lost")
-        assert rig.sink.points["a/slow"] == (None, "bad/invalid"), "one failure says nothing of the rest"
+        assert rig.sink.points["a/slow"] == (None, "bad/invalid"), "one failure does not affect other tags"
         await asyncio.sleep(2)
         assert rig.sink.points["a/slow"] == (None, "bad/comm-lost")
         assert (rig.device("a").state, rig.device("a").reason) == ("demoted", "no answer")
         reads = rig.reads["a/fast"]
         await asyncio.sleep(300)
         assert 9 <= rig.reads["a/fast"] - reads <= 11
-        assert len(rig.sink.for_tag("slow")) == 2, "a loss is told once"
+        assert len(rig.sink.for_tag("slow")) == 2, "a loss is reported once"
         rig.unresponsive.clear()
         await asyncio.sleep(31)
         assert rig.sink.points["a/fast"] == (7, "good")

@@ -49,7 +49,7 @@ def test_only_committed_batches_are_acknowledged_in_order() -> None:
     acknowledger.enter(5, [last])
     acknowledger.is_closed = True
     last.commit()
-    assert (len(acknowledged), len(acknowledger)) == (2, 0), "nobody is there who could be told"
+    assert (len(acknowledged), len(acknowledger)) == (2, 0), "nothing is acknowledged after closing"
 
 
 def test_events_are_buffered_in_order_while_storage_is_blocked(caplog: pytest.LogCaptureFixture) -> None:
@@ -101,7 +101,7 @@ def test_loss_is_reported_once_and_only_if_nothing_was_received() -> None:
     assert sink.points == {"gone/t": (None, "bad/comm-lost")}
     assert lost.deadline_ns is None
     lost.expect(dead, 4 * S)
-    assert lost.deadline_ns is None, "it was told"
+    assert lost.deadline_ns is None, "the loss was already reported"
     lost.heard(dead)
     lost.expect(dead, 5 * S)
     assert lost.on_deadline(5 * S)

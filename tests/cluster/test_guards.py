@@ -74,7 +74,7 @@ def test_a_prefix_is_guarded_too(log) -> None:
     log(Delete(guard_of_prefix(b"recipes/")))
     log(Put(guard_of_prefix(b""), b"south leads"))
     assert log(Put(b"anything", b"")).error
-    assert log(Put(b"\x00sites/agent", b"")).is_done, "else nobody could ever unlock it"
+    assert log(Put(b"\x00sites/agent", b"")).is_done, "otherwise it could never be unlocked"
 
 
 def test_a_locked_key_outlasts_its_lease(log) -> None:

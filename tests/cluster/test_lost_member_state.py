@@ -88,7 +88,7 @@ def test_two_members_with_lost_disks_do_not_start_a_new_cluster(tmp_path: Path) 
                 )
             survivor = members.running[leader].node.members[1]
             assert not members.running[leader].failure
-            assert survivor.strategy.audit().last > 1, "what the third has is still there"
+            assert survivor.strategy.audit().last > 1, "the third member's log is intact"
 
     asyncio.run(go())
 

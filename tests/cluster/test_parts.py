@@ -184,7 +184,7 @@ def test_liar_is_replaced_immediately_and_never_asked_again() -> None:
     for _ in range(3):
         site.parts[1].offer(4, 0)
         site.deliver_all(liar=1)
-    assert (site.sought, len(site.received_parts())) == (1, 2), "what it was asked for at first"
+    assert (site.sought, len(site.received_parts())) == (1, 2), "only the parts that were requested initially"
     site.true = split_snapshot(state(8, b"true"), PART)[0]
     site.snapshots = dict.fromkeys((1, 2), state(8, b"true")) | {4: None}
     for node in (1, 2, 1):

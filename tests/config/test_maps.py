@@ -106,7 +106,7 @@ def test_configuration_version_includes_its_maps(tmp_path: Path) -> None:
     assert versions[0] == versions[2], "the map's sources do not affect the version"
     assert versions[0] != versions[3]
     (tmp_path / "installed" / "modbus" / "other.yaml").write_text("broken: [")
-    assert load(tmp_path / "site", table).version == versions[3], "what is not used is not even read"
+    assert load(tmp_path / "site", table).version == versions[3], "unused maps are not read"
 
 
 def test_unparsable_map_is_reported_at_its_position(tmp_path: Path) -> None:

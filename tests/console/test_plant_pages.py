@@ -138,7 +138,7 @@ def test_trend_of_several_tags_is_zoomed_and_panned(open_page: Callable[..., Any
         page.mouse.up()
 
     span, end = after(drag)
-    assert 55_000 < span < 65_000, "a quarter of what was in sight"
+    assert 55_000 < span < 65_000, "a quarter of the visible range"
     assert end is not None
     page.focus("#trend")
     earlier = after(lambda: page.keyboard.press("ArrowLeft"))

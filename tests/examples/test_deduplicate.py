@@ -138,7 +138,7 @@ def test_exceeding_the_limits_risks_duplicates_but_never_drops_a_message() -> No
     assert len(state["gateways"]["gw"]) == 3
     assert sum(len(epoch_state["seen"]) for epoch_state in state["gateways"]["gw"].values()) <= 30
     assert sum(len(epoch_state["open"]) for epoch_state in state["gateways"]["gw"].values()) <= 20
-    assert not deduplicator.accept("gw", "a", 5, 198), "what is recent is known"
+    assert not deduplicator.accept("gw", "a", 5, 198), "recent messages are still recognised"
 
 
 def test_state_is_saved_atomically_and_invalid_state_is_rejected(tmp_path: Path) -> None:

@@ -116,13 +116,15 @@ class Simulation:
             other.kind == "vanishing" and now_s - max(other.began_s, self.started_s) > SILENT_S + 1
             for other in self.started
         )
-        assert len(self.reported_failed) + overdue <= self.failures_max, "it goes on after too many failures"
+        assert len(self.reported_failed) + overdue <= self.failures_max, (
+            "the roll-out continued after too many failures"
+        )
         assert not any(member.is_offline() for member in members), "a member begins while another is away"
         assert not any(member.phase(now_s) == "watching" for member in members), "two members at once"
         healthy = [other for other in self.started if other.kind in {"good", "slow"}]
         if len(healthy) in STAGES:
             succeeded_s = max(other.began_s + other.takes_s for other in healthy)
-            assert now_s >= succeeded_s + PAUSE_S, "a stage begins before the one before it has proved itself"
+            assert now_s >= succeeded_s + PAUSE_S, "a stage began before the previous stage's pause ended"
 
 
 @seeds(1, of=30)

@@ -132,7 +132,7 @@ def test_a_service_is_started_reloaded_shown_and_stopped(site: Site) -> None:
             await site.reload("two")
             await site.reload("two", site="another")
             assert gateway.site.site == "another"
-            assert site.echo.log == ["start one", "reload two"], "what did not change is left alone"
+            assert site.echo.log == ["start one", "reload two"], "an unchanged service is not reloaded"
             await site.reload("without")
             assert site.echo.log[2:] == ["stop"]
             assert not gateway.status.status().services

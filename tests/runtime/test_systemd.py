@@ -63,7 +63,7 @@ def test_watchdog_is_notified_often_enough_while_the_journal_responds() -> None:
     run(main())
     assert count_heartbeats(messages) == journal.probes > 10 * HEARTBEATS_MIN
     assert messages[0] == "WATCHDOG=1\nSTATUS=all is well"
-    assert set(messages[1:]) == {"WATCHDOG=1"}, "words that did not change are not said again"
+    assert set(messages[1:]) == {"WATCHDOG=1"}, "an unchanged status is not sent again"
 
 
 def test_hanging_journal_stops_the_heartbeat_and_is_reported(caplog: pytest.LogCaptureFixture) -> None:

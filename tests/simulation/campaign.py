@@ -116,7 +116,7 @@ def try_seed(seed: int, *, algorithm: str) -> Report | doubting.Report | str:
     logging.disable(logging.CRITICAL)  # disks fail all the time here
     try:
         return run_seed(seed, algorithm=algorithm)
-    except Exception as error:  # noqa: BLE001 - whatever it is, the other seeds go on
+    except Exception as error:  # noqa: BLE001 - the other seeds must run after any error
         frames = "".join(traceback.format_tb(error.__traceback__)[-2:])
         notes = "\n".join(getattr(error, "__notes__", ()))
         return f"{type(error).__name__}: {error}\n{notes}\n{frames}"

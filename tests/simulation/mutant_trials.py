@@ -92,7 +92,7 @@ class Trials:
             raise session.Interrupted("the tests cannot be collected")
         self._items = {item.nodeid: item for item in session.items}
         self._functions = _functions_by_file(self._root, self._paths)
-        session.config._tmp_path_factory.getbasetemp()  # type: ignore[attr-defined]  # else each makes it anew
+        session.config._tmp_path_factory.getbasetemp()  # type: ignore[attr-defined]  # otherwise each trial recreates it
         self._measure()
         gc.collect()
         gc.freeze()

@@ -21,7 +21,7 @@ def quiet(name: str) -> World:
 
 def leading(world: World) -> Machine:
     leader = world.leader()
-    assert leader is not None, "nobody leads"
+    assert leader is not None, "there is no leader"
     return world.machines[leader.node]
 
 

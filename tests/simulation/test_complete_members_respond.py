@@ -129,7 +129,7 @@ def test_restarted_member_announces_its_checkpoint() -> None:
     world.run(500 * MS)
     machine.crash()
     machine.start()
-    era = member_of(machine).strategy._era  # type: ignore[attr-defined]  # of the one algorithm
+    era = member_of(machine).strategy._era  # type: ignore[attr-defined]  # specific to this algorithm
     assert len(era.checkpoints.for_member(machine.number, 0)) == 1
     for _ in range(2):
         machine.do(lambda: era.stable_checkpoints.send_snapshot(2, 0))

@@ -344,7 +344,7 @@ def test_the_log_stays_small_however_much_is_written(algorithm: str) -> None:
         assert cluster_machine.node.log.size_bytes < 40_000
     if algorithm == "paxos":
         assert machine.node is not None
-        assert machine.node.members[GROUP].strategy._slots.base > 50  # type: ignore[attr-defined]  # of the one algorithm
+        assert machine.node.members[GROUP].strategy._slots.base > 50  # type: ignore[attr-defined]  # specific to this algorithm
     assert 2 <= len(saved) <= 30
 
 
@@ -360,4 +360,4 @@ def test_snapshot_left_by_killed_process_is_synced_before_use() -> None:
     del machine.disk.durable_entries[path]
     machine.start()
     assert path in machine.disk.durable_entries
-    assert machine.node.members[GROUP].store.get(b"k") is not None, "before anybody else was heard"
+    assert machine.node.members[GROUP].store.get(b"k") is not None, "restored before any peer made contact"

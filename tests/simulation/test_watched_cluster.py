@@ -118,4 +118,4 @@ def test_every_revision_is_seen_once_and_in_order(algorithm: str, monkeypatch: p
         seen += sum(watcher.seen for watcher in watchers)
         gaps += sum(watcher.gaps for watcher in watchers)
     assert seen > 100
-    assert gaps, "nobody was ever too slow"
+    assert gaps, "no watcher ever fell behind"

@@ -185,6 +185,6 @@ def commands_with_selections(
     until(lambda: len(station.commands(2998)) == 1, "c104 takes an execute only after its selection")
     assert not hmi.write_register(0, 2, device_id=1).isError()
     until(lambda: len(station.commands(2998)) == 2, "the breaker from Modbus")
-    assert hmi.write_register(0, 3, device_id=1).exception_code == 3, "no state that a breaker can be told"
-    assert not centre.order("C_SC_NA_1"), "what the substation refuses is refused in the room"
+    assert hmi.write_register(0, 3, device_id=1).exception_code == 3, "not a valid breaker command"
+    assert not centre.order("C_SC_NA_1"), "the substation's rejection reaches the control centre"
     until(lambda: len(station.commands(2999)) == 1, "which was asked")

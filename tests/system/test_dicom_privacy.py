@@ -109,7 +109,7 @@ def test_fetch_procedure_steps_and_viewing_leak_no_patient_data(
         outputs = {path: gateway.get(path).body for path in ("/metrics", "/v1/status", "/v1/documents/list")}
         listed = json.loads(command_output("documents", "list", "--json", *state).splitlines()[0])
         document = printed_by_process("documents", "show", listed["id"], "--why", "a question", *state)
-        assert NUMBER.encode() in document, "it is asked for, and by who may know"
+        assert NUMBER.encode() in document, "an authorised user explicitly requested it"
         fetch = ("dicom", "fetch", f"{LOOPBACK}:{archive}", "ARCHIVE", f"PatientID={NUMBER}")
         for args in (
             (*fetch, "--into", tmp_path),

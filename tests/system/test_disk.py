@@ -88,7 +88,7 @@ def test_a_full_disk_pauses_and_loses_nothing(
                 gateway.kill()
             else:
                 code, _ = gateway.stop()
-                assert code in {0, 1}, "1 where what was accepted could not be written"
+                assert code in {0, 1}, "1 if accepted values could not be written"
             ballast.unlink()
             gateway.start()
         else:

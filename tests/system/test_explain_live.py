@@ -65,7 +65,7 @@ def test_explain_traces_a_value_and_a_command_in_a_running_gateway(
     substituted = explain(tag="d1/r3")
     assert (substituted["value"], substituted["quality"]) == (5, "uncertain/substituted")
     assert substituted["steps"][1]["value"] == register_value(1, plant.counts[1], 3), (
-        "what the device says is shown too"
+        "the device's value is also shown"
     )
     assert "sensor is out" in next(
         step["how"] for step in substituted["steps"] if step["name"] == "substituted"

@@ -166,7 +166,7 @@ def test_c104_commands_reach_the_device(plant: Plant, centre: tuple[Gateway, Con
     assert client.order("careful"), "selected, then executed"
     assert plant.setpoints[1, 101] == 2
     plant.refuses_writes = True
-    assert not client.order("C_SC_NA_1"), "what the device refuses is refused"
+    assert not client.order("C_SC_NA_1"), "the device's rejection reaches the client"
     assert not client.order("careful")
     assert gateway.server()["exceptions_total"]["not carried out"] >= 2
     issuers = {line["issuer"] for line in gateway.audit() if "issuer" in line}

@@ -53,7 +53,9 @@ def test_stop_under_load_drains_and_publishes_offline_status(
         counts = counts_of(listener, "plant/d1")
         assert counts == list(range(1, len(counts) + 1))
         newest = listener.on("plant/d1")[-1].json
-        assert offline["committed"] == [newest["e"], newest["n"]], "the goodbye tells how far to reconcile"
+        assert offline["committed"] == [newest["e"], newest["n"]], (
+            "the offline status gives the last committed position"
+        )
         assert plant.counts[1] - counts[-1] <= 1, "a scan that was read is missing"
         late = PahoListener(broker.port, STATUS, name="late", clean=True)
         background.at_end.append(late.close)

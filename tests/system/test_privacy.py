@@ -165,7 +165,7 @@ def plant_by_dicom(folder: Path, port: int) -> None:
     simulate = ("simulate", "dicom", address, "GATEWAY", "--images", 1, "--every", "100ms", "--file")
     printed_by_process(*simulate, folder / "whole.dcm")
     search = ("probe", "dicom", address, "GATEWAY", "--find", f"PatientName={FAMILY}*")
-    assert NUMBER.encode() in printed_by_process(*search), "it is asked for, and by who may know"
+    assert NUMBER.encode() in printed_by_process(*search), "an authorised user explicitly requested it"
 
 
 @pytest.mark.long
@@ -193,7 +193,7 @@ def test_no_gateway_output_contains_patient_data(
     (tmp_path / "scans" / os.fsdecode(f"{FAMILY}-\xfc.pdf".encode("latin-1"))).write_bytes(b"%PDF")
 
     state = ("--state", gateway.state)
-    assert NUMBER.encode() in command_output("patients", *state), "it is asked for, and by who may know"
+    assert NUMBER.encode() in command_output("patients", *state), "an authorised user explicitly requested it"
     command_output("patients", "confirm", "monitor-3", *state)
 
     def queues() -> dict[str, Any]:
@@ -247,7 +247,7 @@ def test_no_gateway_output_contains_patient_data(
     assert gateway.stop()[0] == 0
     outputs["log"] = gateway.logs().encode()
     outputs |= {str(file): file.read_bytes() for file in (gateway.state / "audit").iterdir()}
-    assert b"C4" in outputs["documents list --json"], "what is shown of documents"
+    assert b"C4" in outputs["documents list --json"], "the output does contain document metadata"
     assert b'"label":"OT"' in outputs["documents list --json"]
     assert b"monitor-3/heart:low" in outputs["/v1/alarms"]
     log = re.sub(r" +", " ", outputs["documents log --state"].decode())

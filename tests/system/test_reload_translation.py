@@ -98,7 +98,7 @@ def test_send_time_corrections_apply_to_backlog_and_values_arrive_once(rig: Any,
     waited = late(listener, "corrected/d1")
     assert len(waited) > AT_LEAST // 3  # the backlog is shared by two rules
     assert {message.json["site"] for message in waited} == {"gw"}
-    assert late(listener, "rows/d1") == before, "what waited came on the old topic"
+    assert late(listener, "rows/d1") == before, "backlog messages were sent on the old topic"
     counts = counts_of(listener, "rows/d1", "corrected/d1")
     assert counts == list(range(1, len(counts) + 1)), "a value is missing, came twice or out of order"
     assert plant.accepted == 1, "the link was opened again"

@@ -44,7 +44,7 @@ def local_unit(tmp_path: Path, text: str) -> Path:
 def test_exposure_level_is_within_the_limit(tmp_path: Path) -> None:
     assert exposure(UNIT) <= EXPOSURE_MAX
     weak = local_unit(tmp_path, UNIT.read_text().replace("ProtectSystem=strict", "ProtectSystem=no"))
-    assert exposure(weak) > EXPOSURE_MAX, "the figure does not follow what the file says"
+    assert exposure(weak) > EXPOSURE_MAX, "weakening the unit file did not raise the exposure level"
 
 
 @pytest.mark.interop

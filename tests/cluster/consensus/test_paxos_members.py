@@ -60,7 +60,7 @@ def test_pending_membership_change_survives_a_snapshot() -> None:
     saved.apply_snapshot(Snapshot(4, 1, MEMBERS, rosters.save(4)))
     assert (saved.memberships.at(6).voters, saved.memberships.at(7).voters) == (MEMBERS.voters, new.voters)
     assert rosters.save(2) == SlotMemberships(MEMBERS, 4).save(2), "at slot 2 the change was not decided"
-    assert saved.memberships.may_lead(3, 7), "it may have to tell 5"
+    assert saved.memberships.may_lead(3, 7), "it may have to inform member 5"
 
 
 def test_prepare_for_compacted_slots_gets_no_response() -> None:

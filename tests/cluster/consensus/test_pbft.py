@@ -201,7 +201,7 @@ def test_new_view_requires_2f_plus_1_view_changes_and_correct_o() -> None:
     assert send_new_view(*view_changes, by=3) == 0, "not his view"
     later = sign_message(NewView(5, view_changes, (batch,)), council.keys[2])
     council.inject(2, 1, later)
-    assert council.cores[1].audit().term == 0, "they said that of another view"
+    assert council.cores[1].audit().term == 0, "the view changes are for another view"
     forged = msgspec.structs.replace(view_changes[2], stable=4)
     assert send_new_view(*view_changes[:2], forged) == 0
     assert send_new_view(*view_changes) == 1

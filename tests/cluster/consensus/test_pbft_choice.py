@@ -117,7 +117,7 @@ def test_only_members_that_saw_a_request_vouch_for_it() -> None:
 
     assert chosen(lie) == b"lie"
     for invalid in (Claim(1, 2, b"true"), Claim(2, 2, b"lie"), Claim(1, 1, b"lie")):
-        assert chosen(invalid) is None, "more must be heard"
+        assert chosen(invalid) is None, "more view changes are needed"
 
 
 def test_view_change_is_sound_only_if_a_correct_member_could_send_it() -> None:

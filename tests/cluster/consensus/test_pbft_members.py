@@ -53,7 +53,7 @@ def test_adding_or_removing_a_member_requires_a_quorum() -> None:
     assert roll.apply_votes([membership_vote(1, (5, True)), membership_vote(2, (5, True))], FOUR, 1) == FOUR
     assert (
         roll.apply_votes([membership_vote(2, (5, True)), membership_vote(9, (5, True))], FOUR, 2) == FOUR
-    ), "twice, and a stranger"
+    ), "duplicate votes and votes of non-members do not count"
     assert 9 not in roll.opinions
     assert roll.apply_votes([membership_vote(3, (5, True))], FOUR, 3) == FIVE
     assert (roll.era, roll.origin) == (1, 3)

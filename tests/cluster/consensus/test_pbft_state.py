@@ -64,7 +64,7 @@ def test_proof_requires_a_quorum_of_signatures_on_the_same_state() -> None:
 def test_state_is_vouched_for_by_f_plus_1_and_proven_by_a_quorum() -> None:
     tracker = checkpoints_with(signed_checkpoint(2), signed_checkpoint(3, digest=b"lie"))
     assert (tracker.attested_digest(8), tracker.proof(8), tracker.reachable()) == (None, (), 0)
-    assert not tracker.add(signed_checkpoint(3)), "he said something else of that slot"
+    assert not tracker.add(signed_checkpoint(3)), "the member already sent another digest for that slot"
     assert not tracker.add(Checkpoint(8, b"d", 4, b"forged"))
     assert not tracker.add(signed_checkpoint(5))
     tracker.add(signed_checkpoint(4))
@@ -200,7 +200,7 @@ def test_client_gets_each_expected_reply_and_again_on_retry(
         replies.expect(Request(7, timestamp, (b"x",)), clients, 4)
     for timestamp in (3, 4, 5):
         replies.send_reply(7, timestamp, b"x", 4)
-    assert [reply[2] for reply in take_replies()] == [4, 5], "whoever asked longest ago hears nothing"
+    assert [reply[2] for reply in take_replies()] == [4, 5], "the oldest request gets no reply"
 
 
 def test_snapshot_completes_only_the_requests_that_it_covers() -> None:

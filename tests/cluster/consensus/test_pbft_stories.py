@@ -16,7 +16,7 @@ from tests.cluster.consensus.stories_of_pbft import STORIES, TRANSCRIPTS, render
 def test_scenario_matches_its_transcript(story: Callable[[], PbftGroup]) -> None:
     path = TRANSCRIPTS / f"{story.__name__.replace('_', '-')}.txt"
     assert render_transcript(story) == path.read_text(), (
-        "python -m tests.cluster.consensus.stories_of_pbft writes what is new"
+        "run `python -m tests.cluster.consensus.stories_of_pbft` to update the transcripts"
     )
 
 

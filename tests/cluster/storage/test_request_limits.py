@@ -176,7 +176,9 @@ async def test_idle_connections_do_not_evict_watches(
             assert watch.status_code == 200
             idle = [await asyncio.open_connection("127.0.0.1", port) for _ in range(6)]
             assert await idle[3][0].read() == b""
-            assert (await platform.post(b"\x80", platform.bearer)).status_code == 503, "the watch goes on"
+            assert (await platform.post(b"\x80", platform.bearer)).status_code == 503, (
+                "the watch is still open"
+            )
             for _, writer in idle:
                 writer.close()
     assert not [logged for logged in caplog.records if logged.exc_info]

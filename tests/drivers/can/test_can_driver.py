@@ -375,7 +375,7 @@ def test_next_frame_after_read_now_is_reported_immediately() -> None:
                 send_value(2)
                 await until(lambda: sink.last("speed-2") == (2, "good"))
                 driver.read_now("pump")
-                assert sink.last("speed") == (1, "good"), "nothing was heard since"
+                assert sink.last("speed") == (1, "good"), "no newer value was received"
                 send_value(3)
                 await until(lambda: sink.last("speed") == (3, "good"))
 

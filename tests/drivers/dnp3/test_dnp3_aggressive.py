@@ -168,7 +168,7 @@ def test_duplicate_request_is_answered_but_not_executed_again() -> None:
     only(link.master.receive(response, link.now_ns), ResponseComplete)
     only(link.request(requests.events()), ResponseComplete)
     assert "no valid aggressive mode MAC for user 7" in str(deliver(link, octets)), (
-        "recorded, and said again later"
+        "a replayed request is rejected"
     )
     assert link.done == [Function.DIRECT_OPERATE]
 

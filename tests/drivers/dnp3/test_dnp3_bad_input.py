@@ -75,7 +75,7 @@ def test_unparsable_objects_are_logged_and_trigger_an_integrity_poll(
             rig.shown.history.clear()
             inject_fragment(rig, unsolicited(sequence, 7.0, bytes.fromhex(rest)))
             await asyncio.sleep(0.0005)
-            assert ("voltage", 7.0, "good") in rig.shown.history, "what stands in front of it counts"
+            assert ("voltage", 7.0, "good") in rig.shown.history, "objects before the bad one are accepted"
             stale = {tag for tag, _value, text in rig.shown.history if text == "uncertain/stale"}
             assert stale == doubted
             rig.station.plant.points[30][1][2] = 8.0

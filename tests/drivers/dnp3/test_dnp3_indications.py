@@ -166,7 +166,7 @@ def test_configured_poll_interval_is_kept_despite_pending_events() -> None:
         rig.station.event(8, point=3, event_class=2)
         await asyncio.sleep(60)
         assert rig.shown.points["rtu/voltage"] == (0.0, "good")
-        assert rig.station.confirmed == [2], "class 2 has no period: it is fetched once it is said to wait"
+        assert rig.station.confirmed == [2], "class 2 has no period: it is read when events are indicated"
         await asyncio.sleep(600)
         assert rig.shown.points["rtu/voltage"] == (7.0, "good")
 

@@ -70,7 +70,7 @@ def test_master_can_require_authentication(tmp_path: Path) -> None:
             assert (await rig.command("trip", value)).outcome is Outcome.SENT
         session = rig.station.session
         assert isinstance(session, SecureOutstationSession)
-        assert session.statistics[Statistic.CRITICAL_SENT] > 5, "what it said and proved"
+        assert session.statistics[Statistic.CRITICAL_SENT] > 5, "critical messages sent are counted"
         assert not rig.driver.devices["rtu"].reason
 
     more = "aggressive_mode: true, unsolicited: [1, 2, 3], proven: [polls, commands, unsolicited]"

@@ -99,7 +99,7 @@ def test_unconfirmed_events_are_resent_after_reconnect(tmp_path: Path) -> None:
             assert not before.is_open, "the older connection is closed"
         counts = centre.events_of(22, 0)
         assert is_consecutive(sorted(set(counts)))
-        assert len(counts) - len(set(counts)) <= 5, "only what was under way when it was cut"
+        assert len(counts) - len(set(counts)) <= 5, "only events in flight at the disconnect repeat"
         assert counts[-1] > site.plant.counts[1] - 3
 
     run_with_server(tmp_path, work)
@@ -248,7 +248,7 @@ def test_two_masters_with_one_address(tmp_path: Path, caplog: pytest.LogCaptureF
             assert other.connect()
             await other.request(requests.events(1))
         assert site.outstation.exceptions["two masters with one address"] > 20
-        assert caplog.text.count("a second master with the same address") == 1, "said once"
+        assert caplog.text.count("a second master with the same address") == 1, "logged once"
         await other.rest(5)
         together = centre.events_of(22, 0) + other.events_of(22, 0)
         assert is_consecutive(sorted(set(together)))
@@ -276,7 +276,9 @@ def test_idle_connections_do_not_disturb_the_master(tmp_path: Path) -> None:
             assert probe.connect()
         await centre.rest(5)
         assert not centre.is_cut
-        assert all(len(probe.octets) == 10 for probe in probes), "asked who they are, no more"
+        assert all(len(probe.octets) == 10 for probe in probes), (
+            "they only get a request to identify themselves"
+        )
         assert is_consecutive(centre.events_of(22, 0))
 
     run_with_server(tmp_path, work)

@@ -52,7 +52,7 @@ def test_outstation_requests_time_and_uses_it_for_events(
         times = [point.time_ms for point in centre.received_values if point.index == 0]
         assert times
         assert all(time_ms is not None and true_ms <= time_ms < true_ms + 6000 for time_ms in times)
-        assert site.clock.wall_ns() - wall_ns < 10e9, "nobody set our clock"
+        assert site.clock.wall_ns() - wall_ns < 10e9, "the gateway's clock was not set"
         await centre.rest(70)
         assert (await centre.request(requests.events())).indications & Indications.NEED_TIME
 
@@ -335,7 +335,7 @@ def test_a_master_assigns_classes_to_its_own_events(tmp_path: Path) -> None:
         assert not await assign(3, first)
         assert is_consecutive(await heard(centre, 3))
         assert is_consecutive(without_duplicates(other.events_of(22, 0))), (
-            "the other master is told as before"
+            "the other master still receives its events"
         )
         assert other.events_of(22, 0)[-1] > site.plant.counts[1] - 3
 

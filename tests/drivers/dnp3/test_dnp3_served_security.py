@@ -47,9 +47,9 @@ def test_only_authenticated_master_can_control(tmp_path: Path, caplog: pytest.Lo
                 other.session.submit(request, token=other)
                 other.flush()
                 await other.until(lambda other=other: any(isinstance(e, Failed) for e in other.events))  # type: ignore[misc]  # bound now
-            assert site.plant.registers[1][20] == 1, "nobody else did anything"
+            assert site.plant.registers[1][20] == 1, "unauthenticated commands had no effect"
             assert site.outstation.exceptions["not authenticated"] > 1
-            assert caplog.text.count("master authentication failed") == 1, "whoever tries keys fills no log"
+            assert caplog.text.count("master authentication failed") == 1, "repeated failures are logged once"
 
     run(main())
 

@@ -48,7 +48,7 @@ async def both(link: str, opener: Opener) -> AsyncIterator[tuple[Dnp3Driver, Rec
 def reads(link: str, opener: Callable[[], Opener]) -> None:
     async def body() -> None:
         async with both(link, opener()) as (driver, sink), asyncio.timeout(scaled_timeout(20)):
-            while sink.points.get("rtu/a") != (1.5, "good"):  # noqa: ASYNC110 - the sink tells nobody
+            while sink.points.get("rtu/a") != (1.5, "good"):  # noqa: ASYNC110 - the sink has no event to wait on
                 await asyncio.sleep(0.01)
             assert driver.endpoint.state.value == "up"
 

@@ -121,7 +121,7 @@ class Master:
         """Open a connection; return False if the gateway rejects it."""
         listener = self.site.server.listener
         connection = listener._admit((self.host, 40_000))
-        pump = None if connection is None else listener._attach_owner(connection, _NoTls())  # type: ignore[arg-type]  # asked for its TLS only
+        pump = None if connection is None else listener._attach_owner(connection, _NoTls())  # type: ignore[arg-type]  # only its TLS state is read
         if pump is None:
             return False
         self.is_held = False

@@ -50,7 +50,7 @@ def test_interrogation_is_a_snapshot_and_events_wait_for_its_end(tmp_path: Path)
         before = [item.columns[0][0] for item in master.told[:first] if item.addresses == (100,)]
         after = [item.columns[0][0] for item in master.told[first + count :] if item.addresses == (100,)]
         assert all(value <= snapshot[100] for value in before)
-        assert after[0] == snapshot[100] + 1, "what happened meanwhile, from the first on"
+        assert after[0] == snapshot[100] + 1, "every change since the snapshot follows"
         assert after == list(range(after[0], after[0] + len(after)))
         assert len(after) > 3
 
@@ -130,7 +130,7 @@ def test_counters_can_be_frozen_and_never_reset(tmp_path: Path) -> None:
         other.interrogate_counters()
         await other.wait_for_responses(TypeId.C_CI_NA_1, TERM)
         live = [item.columns[0] for item in other.told if item.type_id == TypeId.M_IT_NA_1]
-        assert live == [(2000,)], "who froze nothing reads what is"
+        assert live == [(2000,)], "without a freeze, a master reads the live value"
         master.interrogate_counters(freeze=Freeze.FREEZE)
         await master.wait_for_responses(TypeId.C_CI_NA_1, TERM)
         master.interrogate_counters(request=3)
@@ -162,7 +162,7 @@ def test_threshold_is_a_deadband_per_client_group(tmp_path: Path) -> None:
                 site.plant.registers[1][22] = value
                 await master.rest(2.5)
                 await other.rest(0.5)
-            assert len(levels(other)) == len(raw), "another group is told of every change"
+            assert len(levels(other)) == len(raw), "another group receives every change"
             return levels(master)
 
         def levels(centre: Master) -> list[float]:
@@ -286,7 +286,7 @@ def test_clock_sync_and_reset_are_accepted_if_allowed(tmp_path: Path) -> None:
         apart_ns = site.server.state.clock_apart_ns
         assert apart_ns is not None
         assert abs(apart_ns - 90 * 10**9) < 10**9
-        assert site.clock.step_ns == before_ns, "our clock is nobody else's"
+        assert site.clock.step_ns == before_ns, "a master cannot set the gateway's clock"
         master.switch(2, 1, select=True, double=True)
         await master.wait_for_responses(TypeId.C_DC_NA_1, CON)
         master.request(TypeId.C_RP_NA_1, 1)

@@ -28,7 +28,7 @@ def test_command_is_confirmed_after_the_device_write(tmp_path: Path) -> None:
         registers[20] = 1
         await master.rest(2.5)
         causes = [asdu.cause for asdu in master.told if asdu.addresses == (1,)]
-        assert causes == [Cause.RETURN_REMOTE, Cause.SPONTANEOUS], "off by command, on by itself"
+        assert causes == [Cause.RETURN_REMOTE, Cause.SPONTANEOUS], "off by command, on spontaneously"
         master.request(TypeId.C_SE_NC_1, 12.5, 0, address=3)
         await master.wait_for_responses(TypeId.C_SE_NC_1, CON, TERM)
         assert registers[22] == 125
@@ -41,7 +41,7 @@ def test_command_is_confirmed_after_the_device_write(tmp_path: Path) -> None:
         site.plant.silent.add(1)
         master.switch(5001, 0)
         (rejection,) = await master.wait_for_responses(TypeId.C_SC_NA_1, CON)
-        assert rejection.negative, "nobody knows whether the device took it"
+        assert rejection.negative, "it is unknown whether the device executed the command"
         await master.rest(5)
         assert not [asdu for asdu in master.told if asdu.cause == TERM]
 
@@ -117,7 +117,7 @@ def test_old_commands_are_rejected(tmp_path: Path, caplog: pytest.LogCaptureFixt
         assert not await is_done(-11), "from the future"
         assert not await is_done(1, invalid=True)
         site.clock.synchronised = False
-        assert not await is_done(1), "nobody can tell how old it is"
+        assert not await is_done(1), "the command's age cannot be determined"
         reasons = [
             record.reason for record in caplog.records if "time-tagged command rejected" in record.message
         ]

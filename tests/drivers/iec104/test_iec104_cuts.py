@@ -176,7 +176,7 @@ def test_cuts_lose_nothing_with_spill_durability(tmp_path: Path) -> None:
             assert received == list(range(received[0], received[-1] + 1))
             assert site.plant.counts[1] - received[-1] <= 2
             assert 0 < len(committed_counts(site.state)) < len(received), (
-                "what was confirmed in time was never written"
+                "events that are acknowledged in time are not written to disk"
             )
 
     run(main())

@@ -39,7 +39,7 @@ def test_undecodable_asdu_affects_only_its_own_points(
         rig.station.peer.send(wrong, Asdu(TypeId.M_IT_NA_1, 3, 3, (4001,), ((7,), (0,))))
         await asyncio.sleep(0.5)
         assert rig.shown.points[f"rtu/{tag}"] == doubted
-        assert rig.shown.points["rtu/energy"] == (7, "good"), "what came behind it"
+        assert rig.shown.points["rtu/energy"] == (7, "good"), "the next ASDU is still processed"
         assert rig.station.names() == ["C_IC_NA_1"] * 2, "everything is asked for again"
         rig.station.answers = rig.station.confirm
         rig.station.peer.send(*rig.station.confirm(rig.station.asked[-1][1]))
@@ -186,7 +186,7 @@ def test_unmapped_objects_are_logged_once(caplog: pytest.LogCaptureFixture) -> N
             many = Asdu(TypeId.M_SP_NA_1, 3, 3, (99, 7, 1, 8), ((1, 1, 1, 1),))
             rig.station.peer.send(many, Asdu(TypeId.M_ME_NB_1, 3, 3, (2000,), ((1,), (0,))))
             await asyncio.sleep(100)
-        assert rig.shown.points["rtu/breaker"] == (True, "good"), "the one among them that has"
+        assert rig.shown.points["rtu/breaker"] == (True, "good"), "the one mapped object is accepted"
 
     driven(site(), script)
     (record,) = matching_logs(caplog, "points that are not mapped to a tag")

@@ -423,7 +423,7 @@ def test_acknowledge_on_receipt_never_waits_for_the_disk() -> None:
         acknowledged = sum(len(event.tokens) for event in confirmed) - 2  # responses to the interrogation
         assert acknowledged > 40
         assert rig.shown.for_tag("voltage")[:60] == [(float(number), "good") for number in range(60)]
-        assert len(rig.shown.batches) < 8, "what comes within a millisecond is put away together"
+        assert len(rig.shown.batches) < 8, "values that arrive within a millisecond share a batch"
 
     driven(site("acknowledge: received"), script, shown=RecordingSink(commits=False))
 

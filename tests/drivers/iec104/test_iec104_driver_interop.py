@@ -121,7 +121,7 @@ class Plant:
 
     async def until(self, is_so: Callable[[], bool]) -> None:
         async with asyncio.timeout(scaled_timeout(PATIENCE_S)):
-            while not is_so():  # noqa: ASYNC110 - the image tells nobody
+            while not is_so():  # noqa: ASYNC110 - the image has no event to wait on
                 await asyncio.sleep(0.01)
 
     async def command(self, tag: str, value: Value) -> tuple[Outcome, str]:

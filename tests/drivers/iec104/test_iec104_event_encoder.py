@@ -55,7 +55,7 @@ def encode_batches(types: tuple[str, ...], *batches: dict[str, Any]) -> tuple[li
         built = Batch(layout=layout, received_ns=TIME_NS, **batch)
         position = (1, number)
         encoder.add(
-            Entry(box, after=(1, 0), position=position, batch=built, stream="", is_historical=False)  # type: ignore[arg-type]  # only told of acknowledgements
+            Entry(box, after=(1, 0), position=position, batch=built, stream="", is_historical=False)  # type: ignore[arg-type]  # only receives acknowledgements
         )
     encoder.close()
     while (pending := encoder.pop_asdu()) is not None:
@@ -103,7 +103,7 @@ def test_a_threshold_never_hides_a_quality_or_the_loss_of_a_value() -> None:
     assert pending is not None
     assert pending.asdu.columns[0][:3] == (1.0, 2.0, 3.0)
     assert len(pending.asdu.addresses) == 4
-    assert box.done == [2], "what is not told is done with at once"
+    assert box.done == [2], "an entry with nothing to send is acknowledged immediately"
 
 
 def test_scan_is_grouped_by_type_and_events_keep_their_order() -> None:

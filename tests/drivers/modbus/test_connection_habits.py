@@ -298,7 +298,7 @@ def test_another_unit_is_probed_before_the_connection_is_replaced() -> None:
         assert len(plc.network.wires) == 1, "unit 2 answers"
         assert rig.shown.points["d1/a"] == (None, "bad/comm-lost")
         assert rig.shown.points["d2/a"] == (7, "good")
-        assert len(rig.shown.history_of("d2/a")) == 1, "what it was asked for to learn that is not shown"
+        assert len(rig.shown.history_of("d2/a")) == 1, "the probe's result is not published"
         plc.silent = set()
         await asyncio.sleep(31)
         assert rig.shown.points["d1/a"] == (7, "good")

@@ -358,7 +358,7 @@ def test_probes_restore_only_addresses_that_became_legal() -> None:
     plan = plan.probe(PROBE_INTERVAL_NS)
     assert [probe.start for probe in plan.probes] == [1, 2]
     assert not plan.probe_due(PROBE_INTERVAL_NS)
-    assert ranges(plan) == [(0, 1), (3, 2)], "the scan goes on beside"
+    assert ranges(plan) == [(0, 1), (3, 2)], "the scan continues during the probes"
     device.illegal = {(HR, 2)}
     device.requests = 0
     plan, read = learn(plan, device)

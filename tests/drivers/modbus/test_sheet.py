@@ -152,10 +152,10 @@ def test_points_that_share_a_register_keep_their_bits() -> None:
         writes = sheet.writes(4, data, decode, lambda _: snapshot, 0)
         return [(change.point.tag, change.value) for change in writes] if isinstance(writes, list) else writes
 
-    assert writes_for(b"\xab\x61") == [("t1", 6)], "only what changes is written"
+    assert writes_for(b"\xab\x61") == [("t1", 6)], "only changed values are written"
     assert writes_for(b"\xab\x51") == []
     snapshot.show((False, 5, 0xAB))
-    assert writes_for(b"\xab\x51") == [("t0", True)], "compared with what is now, not with what was read last"
+    assert writes_for(b"\xab\x51") == [("t0", True)], "compared with the current value, not the last one read"
     snapshot.show((None, 5, 0xAB), (q.BAD | q.COMM_LOST, 0, 0))
     assert writes_for(b"\xab\x50") == [("t0", False)], (
         "the device is offline and its value unknown, so it is written"

@@ -139,7 +139,7 @@ def test_writes_persist_and_read_only_addresses_are_rejected() -> None:
     tags = """sp: {at: "hr:0", type: float32, write: {min: 0, max: 100}}, r: {at: "hr:2", type: uint16},
       c: {at: "co:1", write: {}}"""
     units = build_units(tags, time=time)
-    assert read_tag(units, tags, "sp") == 50.0, "a set-point is in the middle of what may be written"
+    assert read_tag(units, tags, "sp") == 50.0, "a set-point starts in the middle of its writable range"
     assert units.write_registers(5, 0, struct.pack(">f", 12.5)) is None
     time.now = 500.0
     assert read_tag(units, tags, "sp") == 12.5

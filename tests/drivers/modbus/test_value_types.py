@@ -112,7 +112,7 @@ def test_a_sunspec_scale_factor_is_read_with_its_value() -> None:
 def test_scale_table_interpolates_linearly() -> None:
     level = field("uint16", scale=ScaleTable.from_points([(0, 10), (100, 20), (300, 0.5 + 59.5)]))
     assert [read(level, raw) for raw in (0, 50, 100, 200, 300)] == [10, 15.0, 20, 40.0, 60.0]
-    assert read(level, 301) == (None, BAD_OUT_OF_RANGE), "the table says nothing there"
+    assert read(level, 301) == (None, BAD_OUT_OF_RANGE), "the value is outside the table"
     assert encode(level, 40) == b"\x00\xc8"
     with pytest.raises(ValueError, match="expected 10 to 60, the range of the table"):
         encode(level, 61)

@@ -59,7 +59,7 @@ def any_field(draw: st.DrawFn) -> Field:
 TABLE = ScaleTable.from_points([(0, 0), (100, 50), (20_000, 1000)])
 
 
-def reference(  # noqa: C901 - said slowly
+def reference(  # noqa: C901 - a deliberately straightforward reference
     field: Field, block: bytes
 ) -> tuple[Value, int]:
     """Decode one field with a slow, straightforward reference implementation."""

@@ -87,7 +87,7 @@ def test_garbage_closes_one_connection_and_no_other() -> None:
             with contextlib.suppress(ConnectionResetError):
                 while data := bad.recv(1024):
                     responses += data
-            assert responses[:2] == b"\x00\x01", "what came before the garbage is answered"
+            assert responses[:2] == b"\x00\x01", "the request before the garbage gets a response"
         assert send_request(good, 2, struct.pack(">BHH", 3, 0, 1))[:2] == b"\x03\x02"
         assert send_request(good, 9, struct.pack(">BHH", 3, 0, 1)) == b"\x83\x0b"
 

@@ -127,7 +127,7 @@ def test_only_readers_get_content_and_each_access_is_audited(tmp_path: Path) -> 
     assert lines[1].endswith("it was refused")
     assert lines[2].startswith("joe (root)   show (failed)")
     assert Document.of("hl7v2", SECRET).digest not in "".join(lines)
-    assert len(lines) == 3, "nobody looked at what could not be shown"
+    assert len(lines) == 3, "content that could not be shown is not logged as viewed"
 
 
 @pytest.mark.long

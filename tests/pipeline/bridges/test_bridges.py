@@ -324,7 +324,7 @@ def test_read_back_decides_on_retry_after_an_unknown_outcome() -> None:
         rig.commands.results = [RESULTS["unknown"]]
         rig.report(1)
         await asyncio.sleep(5)
-        assert rig.commands.written == [("b/t", 1)], "a reading from before says nothing"
+        assert rig.commands.written == [("b/t", 1)], "an earlier reading does not confirm the write"
         assert rig.state() == ["unknown"]
         rig.scan("b/t", 0)
         await asyncio.sleep(2)

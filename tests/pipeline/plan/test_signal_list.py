@@ -69,7 +69,9 @@ def test_each_tag_has_its_source_and_its_address_on_each_server(tmp_path: Path) 
         "0 off, 1 auto",
         "200",
     )
-    assert (starts["scada address"], starts["scada class"]) == ("ctr:1", "3"), "what counts for its masters"
+    assert (starts["scada address"], starts["scada class"]) == ("ctr:1", "3"), (
+        "the address and class that masters see"
+    )
 
 
 def test_a_description_is_not_exported_as_a_formula(tmp_path: Path) -> None:

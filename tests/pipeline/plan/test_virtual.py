@@ -407,7 +407,7 @@ def test_substitute_value_propagates_immediately_to_dependent_tags(tmp_path: Pat
         50,
     ]
     published = {value for _, _, batch in plant.journal.records[before:] for value in batch.values}
-    assert published <= {None, 100, 50, 200, 201, 300}, "what the devices' values would make is never shown"
+    assert published <= {None, 100, 50, 200, 201, 300}, "results from the device values are never published"
 
     plant.hub.override({})
     assert [plant.current(f"hall/{tag}") for tag in ("sum", "double", "more")] == [(11, 0), (22, 0), (23, 0)]

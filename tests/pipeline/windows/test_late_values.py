@@ -64,7 +64,9 @@ def test_values_from_a_device_history_count_in_their_own_span(tmp_path: Path) ->
     site.wait(10)
     assert [result[0] for result in site.published["hall/count"]] == [1.0, 3.0]
     site.wait(3600)
-    assert [result[0] for result in site.published["hall/peak"]] == [10.0, 10.0], "it says nothing of now"
+    assert [result[0] for result in site.published["hall/peak"]] == [10.0, 10.0], (
+        "history does not affect the current span"
+    )
 
 
 @pytest.mark.parametrize("late", ["", ", late: 10m"])

@@ -34,7 +34,7 @@ def test_each_span_is_published_at_its_end_and_dated_at_its_start(tmp_path: Path
     assert [result[0] for result in site.published["hall/power"]] == [10.0, 40.0]
     assert [result[2] for result in site.published["hall/power"]] == [START, START + quarter]
     assert [result[1] for result in site.published["hall/peak"]] == [UNCERTAIN | PARTIAL, 0], (
-        "nobody knows what was before"
+        "values before the start are unknown"
     )
     assert site.kinds == {Kind.EVENT}
 

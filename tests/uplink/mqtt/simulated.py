@@ -401,6 +401,6 @@ class Rig:
         count, start_ns = len(self.commands), now_ns()
         self.broker.send("c/x")
         while len(self.commands) == count:
-            assert now_ns() - start_ns < 60 * S, "the command was never heard"
+            assert now_ns() - start_ns < 60 * S, "the command was never received"
             await asyncio.sleep(0.01)
         return self.commands[-1] - start_ns / S

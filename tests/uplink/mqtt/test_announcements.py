@@ -58,7 +58,9 @@ def test_birth_message_republishes_and_stale_retained_topics_are_cleared() -> No
     announcements.set({current: b"1"}, AUDIENCE)
     announcements.publish_pending(broker.publish)
     assert announcements.handle_message(message("ha/status", b"offline"))
-    assert announcements.handle_message(message(old, retain=False)), "somebody says it now: not ours to clear"
+    assert announcements.handle_message(message(old, retain=False)), (
+        "a live message from another publisher is not cleared"
+    )
     assert announcements.handle_message(message(old, b""))
     assert announcements.handle_message(message(current))
     announcements.publish_pending(broker.publish)

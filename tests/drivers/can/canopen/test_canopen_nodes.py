@@ -393,7 +393,7 @@ def test_read_now_retries_offline_node(tmp_path: Path) -> None:
     del network.reasons["drive"]
     network.protocol.read_now("drive", network.clock.now_ns)
     network.run(0.2)
-    assert network.reasons == {"drive": "node 5: no response"}, "whoever asked is told"
+    assert network.reasons == {"drive": "node 5: no response"}, "the failure is reported again"
     network.drops = lambda _identifier, _data: False
     network.protocol.read_now("drive", network.clock.now_ns)
     network.run(0.2)

@@ -95,7 +95,7 @@ def search_and_fetch(folder: Path) -> None:
     senders = [record["sender"] for record in audit() if record["did"] == "received"]
     assert len(senders) == accepted
     assert all(sender.endswith(" at 127.0.0.1") for sender in senders)
-    assert "1CT1" not in str(audit()), "of whom it is, and what was searched for"
+    assert "1CT1" not in str(audit()), "the audit log omits patient IDs and search values"
     assert [data_set_bytes(path.read_bytes()) for path in fetched.iterdir()] == [
         data_set_bytes(ct_file.read_bytes())
     ]

@@ -367,7 +367,7 @@ def test_mismatched_operate_is_rejected_and_clears_the_selection() -> None:
         setup.write(requests.select(LATCH), 15)
         setup.respond()
         (request,) = setup.drain_events()
-        assert request.number == 1  # type: ignore[union-attr]  # an Asked, as the other tests show
+        assert request.number == 1  # type: ignore[union-attr]  # a request event, as the other tests show
         return setup
 
     setup = selected()

@@ -49,4 +49,4 @@ def test_events_stored_or_lost_elsewhere_are_indicated() -> None:
     buffer.add(1, [event(1, 1, "a")], 0)
     buffer.report([Choice(frozenset({1}))], 2000)
     buffer.confirm()
-    assert buffer.indications() == Indications.CLASS_3_EVENTS, "told, and confirmed"
+    assert buffer.indications() == Indications.CLASS_3_EVENTS, "the loss was reported and confirmed"

@@ -55,7 +55,7 @@ def test_outstations_have_separate_connections_points_and_events(tmp_path: Path)
             assert first.events_of(13, 0) == [0x80]
             assert second.events_of(13, 5) == [0x80, 0x80 | Status.NOT_SUPPORTED]
             assert len(first.events_of(23, 0)) == 1
-            assert not second.events_of(23, 0), "nobody froze this one"
+            assert not second.events_of(23, 0), "this master's counter was not frozen"
             assert first.events_of(22, 0)[-1] < 20 < second.events_of(22, 0)[-1]
             first.cut()
             await second.rest(3)

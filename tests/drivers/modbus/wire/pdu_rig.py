@@ -73,7 +73,7 @@ def fuzz_sizes(data: bytes) -> None:
         for cut in range(min(len(data), 270) + 1):
             size = size_of(data[:cut])
             assert size in {UNKNOWN_SIZE, NEEDS_MORE} or size > 0
-            assert previous in {NEEDS_MORE, size}, "what was told does not change"
+            assert previous in {NEEDS_MORE, size}, "a reported size does not change"
             previous = size
 
 

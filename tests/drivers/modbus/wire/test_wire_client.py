@@ -302,7 +302,7 @@ def test_frames_are_logged_only_while_watched() -> None:
     log = session.frames
     session.request(10, READ_TWO, token=0, timeout_ns=MS, now_ns=1)
     session.receive(response_frame(1, "03 04 0000 0000"), 2)
-    assert log.read(0) == ([], 0), "nobody asked yet"
+    assert log.read(0) == ([], 0), "logging has not been requested yet"
     log.watch(3, 100 * MS)
     session.request(10, READ_TWO, token=0, timeout_ns=MS, now_ns=4)
     session.receive(response_frame(2, "03 04 0001 0002"), 5)

@@ -146,7 +146,7 @@ def test_exceptions_follow_the_order_of_the_state_diagrams(request_hex: str, ans
     memory = Memory()
     memory.queues.update({1: bytes(64), 0: b""})
     assert send_request(responder(memory), request_hex) == answer
-    assert memory.words == bytes(0x20000), "what is refused changes nothing"
+    assert memory.words == bytes(0x20000), "a rejected request changes nothing"
 
 
 def test_unconfigured_functions_are_rejected() -> None:
@@ -256,7 +256,7 @@ def test_pending_writes_are_limited_and_dropped_with_the_connection() -> None:
     assert session.to_send(0) == [
         mbap.encode(90, 1, bytes.fromhex("03 02 0000")),
         mbap.encode(91, 1, b"\x97\x04"),
-    ], "who only reads is served"
+    ], "read-only requests are still served"
     assert len(memory.later) == DEFERRED_MAX
     session.lost(0)
     assert not session.conclude(memory.later[0], None)

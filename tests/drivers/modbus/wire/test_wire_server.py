@@ -159,7 +159,9 @@ def test_peer_that_does_not_read_responses_is_disconnected() -> None:
     session = ServerSession(Responder(Plant()))
     read = mbap.encode(1, 10, pdu.read(Table.HOLDING_REGISTERS, start=0, count=100))
     for _ in range(QUEUED_BYTES_MAX // 2090 + 1):
-        assert {event.code for event in session.receive(read * 10, 0)} == {None}, "none is told busy"
+        assert {event.code for event in session.receive(read * 10, 0)} == {None}, (
+            "no request gets a busy exception"
+        )
     with pytest.raises(RemoteProtocolError, match="the peer sends requests but does not read the responses"):
         session.receive(read, 0)
     assert QUEUED_BYTES_MAX < sum(map(len, session.to_send(0))) <= QUEUED_BYTES_MAX + 10 * 209

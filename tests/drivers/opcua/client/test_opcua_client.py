@@ -109,7 +109,7 @@ def test_response_arriving_at_connect_timeout_does_not_stop_link(tmp_path):
             with (await loop.sock_accept(server))[0] as first:
                 assert (await loop.sock_recv(first, 1000)).startswith(b"HEL")
                 first.send(acknowledge)
-                time.sleep(2.1)  # noqa: ASYNC251 - a busy gateway: the answer and the limit come in one turn
+                time.sleep(2.1)  # noqa: ASYNC251 - a busy gateway: response and timeout fall in one loop iteration
                 (await within(5, loop.sock_accept(server)))[0].close()
             assert "no response within 0.5 s" in client.driver.report(0).reason
 

@@ -50,7 +50,7 @@ def cut(tmp_path, monkeypatch):
             await asyncio.sleep(60)
             for name in names:
                 past, live = history_and_live_values(client, name)
-                assert live == sorted(live), "what is true now never goes back"
+                assert live == sorted(live), "live values never go back in time"
                 count = Counter(
                     past + [value for value, _ in groupby(live)]
                 )  # a value may stay the same during a short outage

@@ -67,7 +67,7 @@ def kill_repeatedly(folder, monkeypatch, dice, *, names=("a", "b"), kills=5, **c
         stored = gateway.stored_values(name)
         past = [value for value, cause in stored if cause is Cause.HISTORY]
         live = [value for value, cause in stored if cause is not Cause.HISTORY]
-        assert live == sorted(live), "what is true now never goes back"
+        assert live == sorted(live), "live values never go back in time"
         count = Counter(past + [value for value, _ in groupby(live)])
         first = int(min(count))
         miscounted = {

@@ -97,7 +97,7 @@ def test_broken_library_affects_only_its_link(tmp_path, monkeypatch):
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(ImportError, match="libssl"):
-        import asyncua  # noqa: F401 - as it does where the driver is made, which the state of the link tells
+        import asyncua  # noqa: F401 - driver creation fails the same way, and the link state reports it
     assert list(compile_config(tmp_path).links) == ["press"]
 
 

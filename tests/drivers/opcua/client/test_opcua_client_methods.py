@@ -37,7 +37,7 @@ def test_command_calls_method_and_returns_outputs(tmp_path):
             )
             result = await client.write("start", 40.0)
             assert (result.outcome, result.value) == (Outcome.SENT, [80.0, "running"])
-            assert client.value("start") == (40.0, "good"), "what it was called with last"
+            assert client.value("start") == (40.0, "good"), "the argument of the last call"
             octets: list[bytes] = []
             write_data_value(client.driver.last_data_value("d", "start"), octets.append)
             steps, value, _ = read_steps(client.parts, "d", "start", b"".join(octets))

@@ -216,7 +216,7 @@ def test_gateway_starts_without_server_and_keeps_retrying(play):
         await asyncio.sleep(100)
         (device,) = client.driver.report(0).devices
         assert (device.state, device.reason) == ("demoted", "refused")
-        assert client.shown.for_tag("a") == [(None, "bad/comm-lost")], "told once"
+        assert client.shown.for_tag("a") == [(None, "bad/comm-lost")], "reported once"
         server.is_there = True
         async with asyncio.timeout(10):
             await until(lambda: all_good(client, 1))

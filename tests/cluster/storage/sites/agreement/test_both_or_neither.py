@@ -80,7 +80,7 @@ def test_nothing_is_written_while_a_site_is_unreachable() -> None:
             plant.cut("north", "south")
             with pytest.raises(GatewayError, match="nothing was written: south does not respond"):
                 await writer(north).change(Put(b"released/1", b"a"))
-            assert (await writer(north).change(Put(b"others", b"a"))).is_done, "nobody else waits"
+            assert (await writer(north).change(Put(b"others", b"a"))).is_done, "other keys are not blocked"
             plant.heal()
             assert (await writer(north).change(Put(b"released/1", b"b"))).is_done
             await asyncio.sleep(30)
@@ -189,7 +189,7 @@ def test_decision_is_learned_from_another_participant() -> None:
             await north.crash()  # the whole site stays down
             assert user_keys(west) == {b"everywhere/1": b"a"}
             await asyncio.sleep(60)
-            assert user_keys(south) == {b"everywhere/1": b"a"}, "west knew what north had decided"
+            assert user_keys(south) == {b"everywhere/1": b"a"}, "west knew north's decision"
 
     run(main())
 
@@ -231,7 +231,7 @@ def test_steps_are_undone_in_reverse_order_if_a_later_one_fails() -> None:
             change = Transaction((), (Put(b"steps/1", b"b"), Delete(b"steps/2"), Put(b"steps/3", b"b")))
             with pytest.raises(GatewayError, match="nothing was written: west does not respond"):
                 await writer(north).change(change)
-            assert user_keys(south) == {b"steps/1": b"b", b"steps/3": b"b"}, "west is told first"
+            assert user_keys(south) == {b"steps/1": b"b", b"steps/3": b"b"}, "west is contacted first"
             plant.heal()
             await asyncio.sleep(60)
             assert (
