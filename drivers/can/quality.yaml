@@ -1,40 +1,40 @@
-# What the CAN driver can do, and what proves it. done: proven by the tests named; todo: missing; exempt: left out on
-# purpose, with the reason. The README claims nothing beyond `done`.
+# Features of the CAN driver and the tests that verify them. done: verified by the listed tests; todo: not implemented;
+# exempt: omitted on purpose, with the reason. The README claims only features that are `done`.
 protocol: CAN 2.0 A and B, CAN FD, J1939, CANopen
-stack: {status: done, how: "own decoding, own sans-IO stacks in wire/; cantools reads databases, python-can opens adapters"}
+stack: {status: done, how: "in-house decoder and sans-IO stacks in wire/; cantools parses databases, python-can opens adapters"}
 
 bus:
-  network interfaces of Linux, with filters, time stamps and the count of drops of the kernel: {status: done, how: "with a UDP socket in ordinary tests, and with Debian's kernel and emulated controllers in qemu", proof: [tests/drivers/can/test_linux_guest.py, tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/test_can_driver.py]}
+  network interfaces of Linux, with filters, time stamps and the count of drops of the kernel: {status: done, how: "tested with a UDP socket in the ordinary tests, and with Debian's kernel and emulated controllers in qemu", proof: [tests/drivers/can/test_linux_guest.py, tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/test_can_driver.py]}
   state and bit rate of an interface, with the command that mends it: {status: done, proof: [tests/drivers/can/bus/test_bus_interface_state.py]}
-  a unit that sets up interfaces as root: {status: done, how: "checked by systemd's own tools; its commands run on a real kernel, with and without restart after bus-off", proof: [tests/drivers/can/test_linux_guest.py, tests/systemd/test_unit.py]}
+  a unit that sets up interfaces as root: {status: done, how: "checked with systemd's tools; the unit's commands run on a real kernel, with and without restart after bus-off", proof: [tests/drivers/can/test_linux_guest.py, tests/systemd/test_unit.py]}
   adapters of python-can, by a thread that hands over blocks of frames: {status: done, proof: [tests/drivers/can/bus/test_bus_library.py, tests/drivers/can/bus/test_bus_multicast.py]}
   damaged frames cost only themselves, and are counted: {status: done, proof: [tests/drivers/can/bus/test_bus_adapter_readers.py]}
   adapters that are pulled out, fall silent or leave the bus are opened again: {status: done, proof: [tests/drivers/can/bus/test_bus_library.py, tests/drivers/can/test_can_driver.py]}
   remote frames, CAN FD with its bit rate switch, identifiers of 11 and 29 bits apart: {status: done, proof: [tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/bus/test_bus_library.py]}
   more frames than can be taken, full transmit queues: {status: done, proof: [tests/drivers/can/bus/test_bus_queues.py]}
   a reload that leaves other buses alone: {status: done, proof: [tests/drivers/can/test_can_reload.py]}
-  any frames at all, for plain messages, J1939 and CANopen on one bus: {status: done, how: "a hundred thousand random frames each time, a million in script/torture", proof: [tests/drivers/can/test_can_random.py]}
+  any frames at all, for plain messages, J1939 and CANopen on one bus: {status: done, how: "100,000 random frames per test run, a million in script/torture", proof: [tests/drivers/can/test_can_random.py]}
   a command is sent only once its frame was on the bus, and nothing is queued behind a stuck frame: {status: done, proof: [tests/drivers/can/bus/test_bus_confirmations.py, tests/drivers/can/test_linux_guest.py]}
-  confirmation from the bus with adapters of python-can and Linux's slcan: {status: todo, why: "they report only that a frame was accepted, so an adapter's own buffer can hold frames that count as sent"}
+  confirmation from the bus with adapters of python-can and Linux's slcan: {status: todo, why: "these adapters report only that they accepted a frame, so a frame that counts as sent can still be in the adapter's buffer"}
   a value that did not arrive again keeps its timestamp: {status: done, proof: [tests/drivers/can/test_can_timestamps.py]}
-  real adapters: {status: todo, why: "no hardware on build machines"}
+  real adapters: {status: todo, why: "the build machines have no CAN hardware"}
 
 signals:
-  DBC files as people have them, faulty ones without their faulty parts: {status: done, how: "each fault with file and line; what cantools reads is read the same way", proof: [tests/drivers/can/database/test_database_dbc.py, tests/drivers/can/signals/test_signals_torture.py]}
-  KCD, SYM and ARXML files, faulty ones without their faulty messages: {status: done, how: "read by cantools", proof: [tests/drivers/can/database/test_database_sym.py, tests/drivers/can/signals/test_signals_cantools.py, tests/drivers/can/database/test_database_arxml.py, "tests/drivers/can/database/test_database_dbc.py::test_invalid_kcd_message_is_skipped"]}
-  containers of AUTOSAR: {status: todo, why: "several messages in one frame; they are left out"}
-  values and frames equal to those of cantools: {status: done, how: "each message of 36 public databases, random payloads, both ways", proof: [tests/drivers/can/signals/test_signals_cantools.py]}
+  DBC files as people have them, faulty ones without their faulty parts: {status: done, how: "each error is reported with its file and line; files that cantools can parse give the same result", proof: [tests/drivers/can/database/test_database_dbc.py, tests/drivers/can/signals/test_signals_torture.py]}
+  KCD, SYM and ARXML files, faulty ones without their faulty messages: {status: done, how: "parsed by cantools", proof: [tests/drivers/can/database/test_database_sym.py, tests/drivers/can/signals/test_signals_cantools.py, tests/drivers/can/database/test_database_arxml.py, "tests/drivers/can/database/test_database_dbc.py::test_invalid_kcd_message_is_skipped"]}
+  containers of AUTOSAR: {status: todo, why: "a container packs several messages into one frame; containers are skipped"}
+  values and frames equal to those of cantools: {status: done, how: "every message of 36 public databases, with random payloads, decoded and encoded", proof: [tests/drivers/can/signals/test_signals_cantools.py]}
   multiplexers, nested, several, with ranges; reserved values; short frames: {status: done, proof: [tests/drivers/can/signals/test_signals_decoding.py]}
   missing messages, repeated frames, bits without a database: {status: done, proof: [tests/drivers/can/signals/test_signals_protocol.py]}
   commands in whole frames, once or repeated until they have aged: {status: done, proof: [tests/drivers/can/signals/test_signals_encoding.py, tests/drivers/can/signals/test_signals_protocol.py]}
-  counters and checksums, SAE J1850 and AUTOSAR E2E 1 and 2: {status: done, how: "with frames of another implementation", proof: [tests/drivers/can/signals/test_signals_protection.py]}
+  counters and checksums, SAE J1850 and AUTOSAR E2E 1 and 2: {status: done, how: "tested with frames from another implementation", proof: [tests/drivers/can/signals/test_signals_protection.py]}
   messages without a stated cycle are missed if periodic, and stay good if sent on change: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
-  a message that stops before its cycle is learned: {status: todo, why: "it looks like one that is sent on change, and stays good with its old timestamp; cycle: closes the gap"}
+  a message that stops before its cycle is learned: {status: todo, why: "it looks like a message that is sent on change, so it stays good with its old timestamp; set `cycle` to avoid this"}
   commands repeat no expired, stale or doubtful neighbour: {status: done, proof: [tests/drivers/can/test_can_set_points.py]}
   named states, long names, integers of 64 bits, warnings of gateway check: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
   single-frame responses to another OBD-II or UDS tester: {status: done, proof: ["tests/drivers/can/test_can_meanings.py::test_responses_to_another_tester"]}
-  polling by OBD-II and UDS, and ISO-TP: {status: todo, why: "the gateway sends no diagnostic requests; responses of several frames are dropped"}
-  imported maps give the database's values, and each guess is reported: {status: done, how: "compared with cantools over public databases", proof: [tests/drivers/can/test_import_values.py]}
+  polling by OBD-II and UDS, and ISO-TP: {status: todo, why: "the gateway sends no diagnostic requests, and drops multi-frame responses"}
+  imported maps give the database's values, and each guess is reported: {status: done, how: "compared with cantools on public databases", proof: [tests/drivers/can/test_import_values.py]}
   device maps of databases, cases of device maps, explained values: {status: done, proof: [tests/drivers/can/tools/test_can_import.py, tests/drivers/can/test_can_cases.py]}
 
 canopen:
@@ -47,48 +47,48 @@ canopen:
   a node asked at once, whatever its scan says, also one that is gone: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/console/test_reading_now.py]}
   frames judged by Wireshark: {status: done, proof: [tests/drivers/can/canopen/test_canopen_frames.py]}
   periodic PDOs that stop, with and without heartbeats: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
-  block transfer of SDO: {status: todo, why: "values of devices are short; nodes must take segmented transfers too"}
-  SYNC producer: {status: todo, why: "objects of synchronous PDOs are read by SDO where nobody sends SYNC"}
-  node guarding: {status: exempt, why: "CiA recommends the heartbeat in its place"}
-  LSS, which gives nodes their numbers: {status: exempt, why: "a task for the tool that sets up the network"}
+  block transfer of SDO: {status: todo, why: "device values are short, and nodes must also support segmented transfers"}
+  SYNC producer: {status: todo, why: "if no node sends SYNC, the gateway reads the objects of synchronous PDOs by SDO"}
+  node guarding: {status: exempt, why: "CiA recommends the heartbeat instead"}
+  LSS, which gives nodes their numbers: {status: exempt, why: "this is a task for the network configuration tool"}
 
 j1939:
   devices by source address, and by NAME at whatever address they have: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_nodes.py]}
-  signals of databases, and common parameters without one: {status: done, how: "each line of the table agrees with the public sources that it names", proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/wire/test_j1939_recording.py]}
-  long messages (BAM, RTS/CTS) in both directions: {status: done, how: "with can-j1939 in a process of its own, and in the recording of a tractor", proof: [tests/drivers/can/j1939/test_j1939_transport.py, tests/drivers/can/test_j1939_peers.py, tests/drivers/can/wire/test_j1939_recording.py]}
-  messages above 1785 bytes (ETP) in both directions: {status: done, how: "up to 60,000 bytes with AgIsoStack++, of which a recording is a test", proof: [tests/drivers/can/test_j1939_extended.py, tests/drivers/can/j1939/test_j1939_transport.py]}
+  signals of databases, and common parameters without one: {status: done, how: "each row of the table matches the public sources that it cites", proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/wire/test_j1939_recording.py]}
+  long messages (BAM, RTS/CTS) in both directions: {status: done, how: "tested with can-j1939 in a separate process, and with a recording from a tractor", proof: [tests/drivers/can/j1939/test_j1939_transport.py, tests/drivers/can/test_j1939_peers.py, tests/drivers/can/wire/test_j1939_recording.py]}
+  messages above 1785 bytes (ETP) in both directions: {status: done, how: "tested up to 60,000 bytes with AgIsoStack++; a recording of that exchange is replayed as a test", proof: [tests/drivers/can/test_j1939_extended.py, tests/drivers/can/j1939/test_j1939_transport.py]}
   lost, repeated and disordered packets, aborts, senders that stop, clear-to-send twice or for nothing: {status: done, proof: [tests/drivers/can/j1939/test_j1939_transport.py]}
-  any frames at all: {status: done, how: "a hundred thousand random frames each time, a million in script/torture", proof: [tests/drivers/can/j1939/test_j1939_random.py]}
+  any frames at all: {status: done, how: "100,000 random frames per test run, a million in script/torture", proof: [tests/drivers/can/j1939/test_j1939_random.py]}
   the gateway's address, with arbitration and commanded address, also on a bus that echoes: {status: done, proof: [tests/drivers/can/j1939/test_j1939_nodes.py, tests/drivers/can/test_j1939_peers.py]}
   faults (DM1, DM2) as values, events and alarms: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_trouble_codes.py, tests/drivers/can/test_j1939_peers.py]}
-  SPNs of the versions 1 to 3: {status: done, how: "byte orders as two manuals of generator controllers have them; no recording of such a device", proof: ["tests/drivers/can/j1939/test_j1939_trouble_codes.py::test_legacy_spn_conversion_methods"]}
+  SPNs of the versions 1 to 3: {status: done, how: "the byte orders follow two generator controller manuals; no recording of such a device is available", proof: ["tests/drivers/can/j1939/test_j1939_trouble_codes.py::test_legacy_spn_conversion_methods"]}
   clearing faults (DM3, DM11), identification, other messages on request: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py]}
   commands as messages, once or repeated until they have aged: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/test_j1939_peers.py]}
   frames judged by Wireshark: {status: done, proof: [tests/drivers/can/j1939/test_j1939_wireshark.py]}
   requests in each period, and values whose requests go unanswered: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
   one PGN to several destinations: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
-  TSC1 with priority, counter and checksum: {status: done, how: "by the formulas in public implementations; not tried with an engine", proof: [tests/drivers/can/test_can_set_points.py]}
+  TSC1 with priority, counter and checksum: {status: done, how: "follows the formulas in public implementations; not tested with an engine", proof: [tests/drivers/can/test_can_set_points.py]}
   receiving the fast packets of NMEA 2000: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
-  full NMEA 2000: {status: todo, why: "no sending of fast packets, group functions, repeating fields or table of its PGNs; short proprietary fast packets need fast_packet: true"}
+  full NMEA 2000: {status: todo, why: "sending fast packets, group functions, repeating fields and a table of its PGNs are not implemented; short proprietary fast packets need fast_packet: true"}
   the kernel's J1939 as the other node, with short and long messages in both directions: {status: done, proof: [tests/drivers/can/test_linux_guest.py]}
-  J1939-22 on CAN FD: {status: todo, why: "several messages in one frame; no device with it is known here"}
+  J1939-22 on CAN FD: {status: todo, why: "it packs several messages into one frame; the project knows of no device that uses it"}
 
 recordings:
-  log of candump, asc, blf and trc, as people and programs save them: {status: done, how: "read and written, also with python-can at the other end", proof: [tests/drivers/can/recording/test_recording.py]}
+  log of candump, asc, blf and trc, as people and programs save them: {status: done, how: "reading and writing are both tested, also against python-can", proof: [tests/drivers/can/recording/test_recording.py]}
   the time zone of recordings: {status: done, proof: ["tests/drivers/can/recording/test_recording.py::test_local_times_need_the_zone_in_which_they_were_written"]}
   a recording, through a bus and the gateway, to the journal and MQTT: {status: done, proof: ["tests/system/test_can.py::test_a_tractor_gives_the_same_values_from_each_recording"]}
-  MDF4: {status: todo, why: "its readers need numpy; loggers that write it come with a converter to asc"}
+  MDF4: {status: todo, why: "MDF4 readers need numpy; loggers that write MDF4 come with a converter to asc"}
 
 tools:
   sniff, record, replay, convert, probe: {status: done, proof: [tests/drivers/can/tools/test_can_tools.py, tests/drivers/can/tools/test_traffic.py]}
   a simulated engine and transmission: {status: done, proof: [tests/drivers/can/test_control_unit.py, "tests/system/test_can.py::test_set_point_reaches_engine_and_silent_engine_gets_bad_quality"]}
-  ten device maps: {status: done, how: "by their own cases; not tried with devices", proof: [tests/pipeline/maps/test_device_maps.py]}
+  ten device maps: {status: done, how: "tested with their own test cases, not with real devices", proof: [tests/pipeline/maps/test_device_maps.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance of raw CAN: &exemptions
-  device-clock: &no-time {status: exempt, why: "a frame carries no time; values have the time of their arrival"}
+  device-clock: &no-time {status: exempt, why: "a frame has no timestamp; values are timestamped on arrival"}
   gateway-time: *no-time
-  event-order: {status: exempt, why: "frames carry no time, and arrive in the order in which they were sent"}
+  event-order: {status: exempt, why: "frames have no timestamps, and arrive in the order in which they were sent"}
   reduced-grant: {status: exempt, why: "no rate or queue is negotiated"}
 conformance of J1939: *exemptions
 conformance of CANopen: *exemptions

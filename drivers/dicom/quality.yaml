@@ -1,8 +1,8 @@
-# What the DICOM driver can do, and what proves it. done: proven by the tests named; todo: missing.
+# Features of the DICOM driver and the tests that verify them. done: verified by the listed tests; todo: not implemented.
 #
-# Sources: the DICOM standard, parts 3, 4, 5, 6, 7, 8 and 10, which is free to read.
+# Sources: parts 3, 4, 5, 6, 7, 8 and 10 of the DICOM standard, which is freely available.
 protocol: DICOM
-stack: {status: done, how: "pynetdicom in a process of its own; the first PDU and attributes are read by the gateway"}
+stack: {status: done, how: "pynetdicom in a separate process; the gateway itself parses the first PDU and the attributes"}
 
 as a server:
   C-ECHO, and C-STORE of every class in every transfer syntax, unchanged: {status: done, proof: &peers [tests/drivers/dicom/test_dicom_interop.py]}
@@ -21,11 +21,11 @@ as a caller:
   an object that alone is answered with A7xx or 0213, or times out, does not block the queue: {status: done, proof: [tests/drivers/dicom/test_dicom_store_statuses.py]}
   versions of an object stay in order, and a rejected series does not block others: {status: done, proof: [tests/drivers/dicom/test_dicom_overtaking.py]}
   a procedure step that alone is answered with 0213, or times out: {status: todo, why: "procedure steps stay in order: one that keeps timing out or getting 0213 blocks its queue until it is skipped"}
-  an object whose converted or de-identified copy does not fit on the disk: {status: todo, why: "if the disk has no room for a converted or de-identified copy, the queue waits until there is room or the object is skipped"}
-  decompression: {status: todo, why: "compressed objects are not decompressed: they are set aside if the archive does not accept their transfer syntax"}
+  an object whose converted or de-identified copy does not fit on the disk: {status: todo, why: "if a converted or de-identified copy does not fit on the disk, the queue waits until there is enough free space or the object is skipped"}
+  decompression: {status: todo, why: "compressed objects are not decompressed: they are dead-lettered if the archive does not accept their transfer syntax"}
   an archive that trickles, or never finishes a message or a search: {status: done, proof: [tests/drivers/dicom/tools/test_dicom_endless_archive.py]}
   an archive that reads an object too slowly, or reports a retrieval as pending for ever: {status: done, proof: [tests/drivers/dicom/child/test_dicom_transfer_deadline.py]}
-  a cap on the objects of one retrieval: {status: todo, why: "each object has `timeout`, but an archive that keeps sending objects for one C-GET is not cut off"}
+  a cap on the objects of one retrieval: {status: todo, why: "`timeout` applies to each object, but the gateway does not disconnect an archive that keeps sending objects for one C-GET"}
   large objects to an archive that reads slowly, or no more: {status: done, proof: [tests/drivers/dicom/child/test_dicom_slow_archive.py]}
   storage commitment, reported on the same association or a new one: {status: done, proof: *peers}
   storage commitment hours later, while the next objects are sent: {status: done, proof: *peers}
@@ -33,13 +33,13 @@ as a caller:
   performed procedure steps of modalities, passed on to another system: {status: done, proof: *worklist}
   searches of archives and worklists, with `gateway probe dicom --find`: {status: done, proof: *peers}
 
-peers:  # in both roles, each without and with TLS; the conformance statement lists them
+peers:  # tested in both roles, each with and without TLS; the conformance statement lists them
   "dcmtk 3.6: C-ECHO, C-STORE, C-FIND, worklist, C-MOVE, C-GET, and C-CANCEL as a server": {status: done, proof: &services [tests/drivers/dicom/test_dicom_services.py]}
   "Orthanc 1.10: C-ECHO, C-STORE, C-FIND, worklist, C-MOVE, C-GET as a caller, storage commitment": {status: done, proof: *services}
   "dcmjs-dimse 0.4: performed procedure steps": {status: done, proof: *worklist}
   "pynetdicom 3.0: C-CANCEL as a caller, and storage commitment on the same association, without TLS": {status: done, proof: *peers}
   storage commitment and procedure steps with dcmtk: {status: exempt, why: "dcmtk has no programs for storage commitment and performed procedure steps"}
-  C-GET and procedure steps of Orthanc: {status: exempt, why: "Orthanc 1.10 sends no C-GET, and knows no performed procedure steps"}
+  C-GET and procedure steps of Orthanc: {status: exempt, why: "Orthanc 1.10 does not send C-GET, and does not support performed procedure steps"}
 
 attributes:
   the same as pydicom, of every file that it ships: {status: done, proof: [tests/drivers/dicom/test_dicom_dataset.py]}
@@ -47,10 +47,10 @@ attributes:
   as messages of maps, also of large objects: {status: done, proof: [tests/drivers/dicom/test_dicom_maps.py]}
   study-to-fhir carries or lists every top-level attribute: {status: done, proof: [tests/pipeline/maps/test_nothing_dropped_from_fhir.py]}
   text with ISO 2022 escape sequences, and queries for names in any script: {status: done, proof: [tests/drivers/dicom/test_dicom_names.py]}
-  within sequences: {status: todo, why: "routes and maps cannot name attributes within sequences"}
+  within sequences: {status: todo, why: "routes and maps cannot refer to attributes within sequences"}
 
 security:
   TLS with certificates of both ends: {status: done, proof: *peers}
   no patient's data in logs, status, metrics and lists, whatever peers say: {status: done, proof: [tests/system/test_privacy.py, tests/system/test_dicom_privacy.py]}
   de-identification by the basic profile: {status: done, proof: [tests/drivers/dicom/child/test_dicom_deidentification.py, tests/drivers/dicom/test_dicom_interop.py]}
-  removing text from pixels: {status: todo, why: "text is not removed from pixels: objects that show some are refused"}
+  removing text from pixels: {status: todo, why: "text is not removed from pixel data: objects with burned-in text are rejected"}

@@ -1,140 +1,141 @@
-# What the DNP3 driver can do, and what proves it. done: proven by the tests named; todo: missing, or not confirmed by
-# a source that can be named; exempt: left out on purpose, with the reason. The README claims nothing beyond `done`.
+# Features of the DNP3 driver and the tests that verify them. done: verified by the listed tests; todo: not implemented,
+# or not confirmed by a citable source; exempt: omitted on purpose, with the reason. The README claims only features
+# that are `done`.
 #
-# The text of IEEE 1815 is not free and was not read. Sources: Wireshark's dissector (packet-dnp.c); the behaviour, not
-# the code, of opendnp3 and its fork yadnp3; the device profiles of ABB REB650 and Altus Nexto; captures of the
+# IEEE 1815 is not freely available and was not read. Sources: Wireshark's dissector (packet-dnp.c); the behaviour, not
+# the code, of opendnp3 and its fork yadnp3; the device profiles of ABB REB650 and Altus Nexto; captures from the
 # Information Trust Institute (tests/drivers/dnp3/captures.txt); the formal model of Secure Authentication by Cremers,
-# Dehnel-Wild and Milner. For the parts of Secure Authentication that no peer has: go-dnp3 by otfabric, whose tests quote
-# IEEE 1815-2012 by clause, the secauth library of opendnp3 2, and the tests of DNP3-EXTRA, a fork of opendnp3. Where
-# these sources leave a choice, the driver does what opendnp3 does.
+# Dehnel-Wild and Milner. For the parts of Secure Authentication that no peer implements: go-dnp3 by otfabric, whose
+# tests quote IEEE 1815-2012 by clause, the secauth library of opendnp3 2, and the tests of DNP3-EXTRA, a fork of
+# opendnp3. Where these sources leave a choice, the driver follows opendnp3.
 #
-# Peers in the tests: `opendnp3` is yadnp3 3.2.1 in a process of its own; dnp3py 0.6 and py1815 0.3 run on every machine.
+# Peers in the tests: `opendnp3` is yadnp3 3.2.1 in a separate process; dnp3py 0.6 and py1815 0.3 run on every machine.
 protocol: DNP3 (IEEE 1815)
-stack: {status: done, how: "own sans-IO stack in wire/"}
+stack: {status: done, how: "in-house sans-IO stack in wire/"}
 
 link:
   frames in any segmentation, after noise and missing octets: {status: done, proof: &link [tests/drivers/dnp3/wire/test_dnp3_link.py, tests/drivers/dnp3/wire/test_dnp3_wireshark.py]}
-  confirmed data, reset, frame count, test, status, keep-alive: {status: done, how: "between two stations of the gateway over a line that loses frames; with dnp3py, which confirms the master's frames", proof: [tests/drivers/dnp3/wire/test_dnp3_link.py, tests/drivers/dnp3/test_dnp3_dnp3py.py]}
+  confirmed data, reset, frame count, test, status, keep-alive: {status: done, how: "tested between the gateway's own master and outstation over a link that loses frames, and with dnp3py, which confirms the master's frames", proof: [tests/drivers/dnp3/wire/test_dnp3_link.py, tests/drivers/dnp3/test_dnp3_dnp3py.py]}
   broadcasts, self-address, several stations on one shared line: {status: done, proof: &channel [tests/drivers/dnp3/wire/test_dnp3_channel.py]}
-  broadcasts with a peer: {status: done, how: "py1815 sends them, and gives the three addresses the same meaning", proof: &broken [tests/drivers/dnp3/test_dnp3_py1815.py]}
-  self-address with a peer: {status: todo, why: "not tried with any peer"}
-  RS-485 lines: {status: todo, why: "never tried on a real one; collisions of unsolicited responses are not avoided"}
+  broadcasts with a peer: {status: done, how: "py1815 sends broadcasts, and interprets the three broadcast addresses in the same way", proof: &broken [tests/drivers/dnp3/test_dnp3_py1815.py]}
+  self-address with a peer: {status: todo, why: "not tested with any peer"}
+  RS-485 lines: {status: todo, why: "never tested on a real RS-485 line; there is no collision avoidance for unsolicited responses"}
 
 transport:
   segments, repetitions, gaps, fragments above the limit: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_transport.py]}
-  a gap ends the fragment: {status: todo, why: "opendnp3 ignores the segment and waits for the right one; no source shows what the standard says"}
+  a gap ends the fragment: {status: todo, why: "opendnp3 ignores the segment and waits for the expected one; no source shows what the standard requires"}
 
 objects:
   qualifiers 00 01 02 06 07 08 09 17 28 39 5B, and others of the same form: {status: done, proof: &objects [tests/drivers/dnp3/wire/test_dnp3_objects.py, tests/drivers/dnp3/wire/test_dnp3_wireshark.py]}
-  groups 1 2 3 4 10 11 12 13 20 21 22 23 30 32 34 40 41 42 50 51 52 60 80 110 111: {status: done, how: "Wireshark reads the same values", proof: *objects}
-  group 43: {status: done, how: "except the second object of variations 1 and 3, which Wireshark 4.0 misplaces", proof: *objects}
-  groups 31 and 33 as floating point: {status: done, how: "Wireshark reads the same values", proof: *objects}
-  groups 31 and 33 as integers, 4 variation 3, 50 variations 2 and 4, 51 variation 2, 52 variation 1, 121, 122: {status: todo, why: "layouts as in opendnp3; Wireshark 4.0 does not know them. Of these, opendnp3 sent g50v4 and g52v1 and accepted g4v3"}
-  groups 81, 83, 101 and 102, and unknown groups that state their size: {status: todo, why: "the master skips them and reads what follows; layouts as in Zeek's analyzer, no peer sends them"}
-  group 0, device attributes: {status: done, how: "opendnp3 reads those of the gateway", proof: &interop [tests/drivers/dnp3/test_dnp3_interop.py]}
-  attribute lists, private sets of attributes, writing attributes: {status: todo, why: "kept as octets; no peer has them"}
-  group 70, files: {status: done, how: "variations 3 to 6 equal to a captured device octet by octet; all variations with opendnp3", proof: [tests/drivers/dnp3/wire/test_dnp3_files.py, tests/drivers/dnp3/test_dnp3_interop.py]}
-  # Searched for the layout of data sets: Wireshark's dissector, opendnp3, the stacks of Step Function and otfabric,
-  # Suricata's table of objects, Rockwell's manuals of MicroLogix 1400 and Micro800, and Zeek's analyzer
-  # (dnp3-objects.pac). Only Zeek's has the octets of groups 85 and 86. No capture contains any.
-  groups 85 and 86, descriptors of data sets: {status: todo, why: "`gateway probe` shows their elements, with the layout of Zeek's analyzer; no capture and no peer has them"}
-  groups 87 and 88, values of data sets: {status: todo, why: "shown as octets, because no public source has their layout"}
-  groups 112 and 113, virtual terminals: {status: todo, why: "read and written as octets; nothing uses them"}
-  common time of occurrence, synchronised or not: {status: done, how: "calculated as by Wireshark and opendnp3", proof: *objects}
+  groups 1 2 3 4 10 11 12 13 20 21 22 23 30 32 34 40 41 42 50 51 52 60 80 110 111: {status: done, how: "Wireshark decodes the same values", proof: *objects}
+  group 43: {status: done, how: "except the second object of variations 1 and 3, which Wireshark 4.0 reads at the wrong offset", proof: *objects}
+  groups 31 and 33 as floating point: {status: done, how: "Wireshark decodes the same values", proof: *objects}
+  groups 31 and 33 as integers, 4 variation 3, 50 variations 2 and 4, 51 variation 2, 52 variation 1, 121, 122: {status: todo, why: "the layouts follow opendnp3; Wireshark 4.0 does not support them. Of these, opendnp3 sent g50v4 and g52v1 and accepted g4v3"}
+  groups 81, 83, 101 and 102, and unknown groups that state their size: {status: todo, why: "the master skips them and parses the objects that follow; the layouts follow Zeek's analyzer, and no peer sends them"}
+  group 0, device attributes: {status: done, how: "opendnp3 reads the gateway's attributes", proof: &interop [tests/drivers/dnp3/test_dnp3_interop.py]}
+  attribute lists, private sets of attributes, writing attributes: {status: todo, why: "kept as raw octets; no peer supports them"}
+  group 70, files: {status: done, how: "variations 3 to 6 match a capture of a device octet for octet; all variations are tested with opendnp3", proof: [tests/drivers/dnp3/wire/test_dnp3_files.py, tests/drivers/dnp3/test_dnp3_interop.py]}
+  # Sources searched for the layout of data sets: Wireshark's dissector, opendnp3, the stacks of Step Function and
+  # otfabric, Suricata's object table, Rockwell's MicroLogix 1400 and Micro800 manuals, and Zeek's analyzer
+  # (dnp3-objects.pac). Only Zeek's analyzer gives the layout of groups 85 and 86. No capture contains a data set.
+  groups 85 and 86, descriptors of data sets: {status: todo, why: "`gateway probe` shows their elements, using the layout from Zeek's analyzer; no capture contains them and no peer supports them"}
+  groups 87 and 88, values of data sets: {status: todo, why: "shown as raw octets, because no public source describes their layout"}
+  groups 112 and 113, virtual terminals: {status: todo, why: "read and written as raw octets; nothing uses them"}
+  common time of occurrence, synchronised or not: {status: done, how: "calculated in the same way as in Wireshark and opendnp3", proof: *objects}
   values that do not fit their variation are flagged, points that are not online are sent with flags: {status: done, proof: &outstation [tests/drivers/dnp3/wire/test_dnp3_outstation.py]}
-  wrong lengths, counts and ranges, unknown objects, incomplete headers: {status: done, how: "answered with IIN2.1 or IIN2.2; time and memory grow only with the number of octets", proof: [tests/drivers/dnp3/wire/test_dnp3_objects.py, tests/drivers/dnp3/wire/test_dnp3_fuzz.py]}
+  wrong lengths, counts and ranges, unknown objects, incomplete headers: {status: done, how: "the response has IIN2.1 or IIN2.2 set; time and memory use grow only with the number of octets", proof: [tests/drivers/dnp3/wire/test_dnp3_objects.py, tests/drivers/dnp3/wire/test_dnp3_fuzz.py]}
 
 master session:
   start-up, integrity and class polls, ranges, unsolicited responses: {status: done, proof: &master [tests/drivers/dnp3/wire/test_dnp3_master.py, tests/drivers/dnp3/test_dnp3_interop.py]}
   select before operate, direct operate with and without acknowledgement, every kind of output: {status: done, proof: *master}
   freeze, restart, assigning classes, both ways to set a clock: {status: done, proof: *master}
-  freeze at a time, deadbands: {status: todo, why: "the gateway's own outstation accepts them; opendnp3's refuses both"}
+  freeze at a time, deadbands: {status: todo, why: "the gateway's own outstation accepts both; opendnp3's outstation rejects both"}
   reading, writing, listing and deleting files, authentication keys for files: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_files.py, tests/drivers/dnp3/test_dnp3_interop.py]}
-  writing files to a peer: {status: todo, why: "yadnp3's outstation accepts none from Python. Its master writes files to the gateway, and the answers of the captured device are understood"}
-  a response is confirmed only after its owner has stored it: {status: done, how: "the owner is warned in time if it takes too long", proof: *master}
+  writing files to a peer: {status: todo, why: "yadnp3's outstation does not accept files when used from Python. Its master writes files to the gateway, and the gateway can parse the responses of the captured device"}
+  a response is confirmed only after its owner has stored it: {status: done, how: "the code that uses the session gets an early warning if storing takes too long", proof: *master}
   a flood of unsolicited responses, a restart during a poll, late or malformed responses: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_master.py]}
 
 master as a driver:
   start-up, integrity and class polls, unsolicited responses, assigned classes, time, restart, lost events: {status: done, how: "with opendnp3's outstation", proof: &driver [tests/drivers/dnp3/test_dnp3_driver_interop.py, tests/drivers/dnp3/test_dnp3_driver.py]}
   py1815's outstation accepts all frames, segments and requests: {status: done, proof: *broken}
   values of every variation, and octets that are none: {status: done, proof: [tests/drivers/dnp3/test_dnp3_intake.py]}
-  restarts, waiting events, repeated loss of events, and times that the outstation doubts: {status: done, how: "with the recorded octets of an outstation that restarts behind a device server", proof: [tests/drivers/dnp3/test_dnp3_indications.py]}
-  points outside class 0, missing points, points behind an unknown object: {status: done, how: "requested by name; an incomplete response does not prove that a point is missing", proof: [tests/drivers/dnp3/test_dnp3_missing.py]}
+  restarts, waiting events, repeated loss of events, and times that the outstation doubts: {status: done, how: "tested with a recording of an outstation that restarts behind a device server", proof: [tests/drivers/dnp3/test_dnp3_indications.py]}
+  points outside class 0, missing points, points behind an unknown object: {status: done, how: "such points are requested explicitly; an incomplete response does not prove that a point is missing", proof: [tests/drivers/dnp3/test_dnp3_missing.py]}
   unreadable responses are logged with their octets and confirmed, and everything is read again: {status: done, proof: &spoilt [tests/drivers/dnp3/test_dnp3_bad_input.py]}
   connections that are closed when idle, fall silent, or end at once: {status: done, proof: [tests/drivers/dnp3/test_dnp3_connections.py]}
-  an outstation that connects to the gateway and hangs up: {status: todo, why: "its values are bad/comm-lost until it connects again, because nothing shows whether it still works"}
+  an outstation that connects to the gateway and hangs up: {status: todo, why: "its values are bad/comm-lost until it reconnects, because the gateway cannot tell whether it is still working"}
   ranges with periods of their own, frozen counters, deadbands: {status: done, how: "with the gateway's own outstation; no peer accepts deadbands", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
   select before operate, direct operate, a reason for every status, read-back, selections by others: {status: done, proof: [tests/drivers/dnp3/test_dnp3_commands.py, tests/drivers/dnp3/test_dnp3_driver_interop.py]}
   every refusal names its cause, and the setting that helps: {status: done, proof: [tests/drivers/dnp3/test_dnp3_rejections.py]}
   events are confirmed after they are on disk; a journal that is too slow stops polls and unsolicited responses: {status: done, proof: *driver}
-  every event reaches the journal, and only unconfirmed ones twice: {status: done, how: "200 seeds in virtual time: links that lose, delay, break and fall silent, a gateway that crashes; in 40 of them a disk that is full at times", proof: [tests/drivers/dnp3/test_dnp3_storms.py]}
+  every event reaches the journal, and only unconfirmed ones twice: {status: done, how: "200 seeds in virtual time, with links that lose data, delay it, disconnect or hang, and with gateway crashes; in 40 of the seeds the disk is sometimes full", proof: [tests/drivers/dnp3/test_dnp3_storms.py]}
   wrong, late, incomplete or too many data: {status: done, proof: *spoilt}
   flags to quality and back without loss: {status: done, proof: [tests/drivers/dnp3/test_dnp3_flags.py]}
   TCP in both directions, TLS with certificates on both sides, UDP, serial ports: {status: done, how: "real sockets and a pseudo-terminal, with the gateway's own outstation", proof: &wiring [tests/drivers/dnp3/test_dnp3_wiring.py]}
   the same transports with a peer: {status: done, how: "with opendnp3's outstation", proof: [tests/drivers/dnp3/test_dnp3_driver_interop.py]}
   Secure Authentication with keys from a file: {status: done, how: "with the gateway's own outstation", proof: [tests/drivers/dnp3/test_dnp3_security.py]}
-  command events of outputs (groups 13 and 43): {status: done, how: "tags of their own, separate from the state of the output", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
+  command events of outputs (groups 13 and 43): {status: done, how: "reported as dedicated tags, separate from the state of the output", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
   "`gateway probe dnp3`, files": {status: done, proof: [tests/drivers/dnp3/test_dnp3_probe.py]}
-  device attributes in the status: {status: done, how: "with the gateway's own outstation; opendnp3's refuses the request", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
+  device attributes in the status: {status: done, how: "with the gateway's own outstation; opendnp3's outstation rejects the request", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
 
 outstation session:
   static data, three event classes, responses in several fragments: {status: done, proof: &ours [tests/drivers/dnp3/wire/test_dnp3_outstation.py, tests/drivers/dnp3/test_dnp3_interop.py]}
   only confirmed events leave the buffer; an overflow is reported to the master and to the owner: {status: done, proof: *ours}
   unsolicited responses with hold time and count, repeated unchanged: {status: done, proof: *ours}
   OPERATE must match its SELECT; a repeated request is answered and not carried out again; results can follow later: {status: done, proof: *ours}
-  two masters with one address: {status: done, how: "a request by one cancels a selection by the other", proof: *outstation}
+  two masters with one address: {status: done, how: "a request from one master cancels a selection by the other", proof: *outstation}
   restart, need-time, overflow, broadcast and the other indications: {status: done, proof: *ours}
-  INITIALIZE_DATA, start and stop of applications, SAVE_CONFIGURATION: {status: exempt, why: "refused with IIN2.0, because the gateway has nothing that they could act on"}
+  INITIALIZE_DATA, start and stop of applications, SAVE_CONFIGURATION: {status: exempt, why: "rejected with IIN2.0, because the gateway has nothing that they could act on"}
 
 outstation as a server:
-  class, variations, deadband and event mode for every kind of point: {status: done, how: "Wireshark reads everything that is sent, with correct checksums", proof: &served [tests/drivers/dnp3/test_dnp3_served.py, &functions tests/drivers/dnp3/test_dnp3_served_functions.py, tests/drivers/dnp3/test_dnp3_served_wireshark.py]}
+  class, variations, deadband and event mode for every kind of point: {status: done, how: "Wireshark decodes everything that the gateway sends, and the checksums are correct", proof: &served [tests/drivers/dnp3/test_dnp3_served.py, &functions tests/drivers/dnp3/test_dnp3_served_functions.py, tests/drivers/dnp3/test_dnp3_served_wireshark.py]}
   start-up, integrity, all classes, unsolicited responses, attributes: {status: done, how: "with opendnp3 as the master", proof: &system [tests/system/test_dnp3_outstation.py]}
-  events come from the journal, survive SIGKILL, and reach each of several masters once: {status: done, how: "two masters of opendnp3; 10,000 events as fast as possible", proof: *system}
+  events come from the journal, survive SIGKILL, and reach each of several masters once: {status: done, how: "two opendnp3 masters; 10,000 events as fast as possible", proof: *system}
   masters whose connections are cut, silent, late or replaced: {status: done, how: "many seeds in virtual time", proof: [tests/drivers/dnp3/wire/test_dnp3_served_storms.py]}
   a class that nobody reads does not delay the others; events dropped on disk are reported: {status: done, proof: *served}
   select before operate and direct operate, a status for every refusal, selections confirmed after the device's own: {status: done, proof: [tests/system/test_bridges_dnp3.py, tests/system/test_dnp3_outstation.py]}
   late or wrong selections, repeated operations, missing confirmations: {status: done, proof: *served}
   two masters with one address, half-open connections, connections without requests, floods, unknown addresses: {status: done, proof: *served}
-  any request at all: {status: done, how: "answered, refused or counted", proof: [tests/drivers/dnp3/test_dnp3_assemble_server.py]}
+  any request at all: {status: done, how: "each request gets a response, is rejected or is counted", proof: [tests/drivers/dnp3/test_dnp3_assemble_server.py]}
   deliberately wrong frames, segments and confirmations by a master of py1815: {status: done, proof: *broken}
-  time from the master: {status: done, how: "requested, used for events, or refused; the gateway's clock is never set", proof: [*functions]}
+  time from the master: {status: done, how: "the outstation requests the time, uses it for events, or rejects it; the gateway's clock is never set", proof: [*functions]}
   restart, frozen counters, files, reloading the configuration: {status: done, proof: [*functions]}
   TCP in both directions, TLS, UDP, serial ports: {status: done, how: "with opendnp3", proof: *system}
   masters that must authenticate: {status: done, how: "with the gateway's own master", proof: *served}
-  writing deadbands: {status: done, how: "with `deadbands: accept`, until a restart; opendnp3 writes them", proof: [*functions, tests/system/test_dnp3_outstation.py]}
-  ASSIGN_CLASS: {status: done, how: "with `classes: accept`, for each master separately, until a restart; opendnp3 assigns them", proof: [*functions, tests/system/test_dnp3_outstation.py]}
-  reassigned events are independent of their old class: {status: todo, why: "on disk, events are sorted by their configured class. If a master does not read this class, reassigned events behind it wait"}
-  FREEZE_CLEAR: {status: done, how: "with `clear: accept` of a counter, over restarts and resets of the device; opendnp3 clears one before a SIGKILL", proof: [tests/drivers/dnp3/test_dnp3_clearing.py, tests/pipeline/flow/test_resettable_counters.py, tests/system/test_dnp3_outstation.py]}
-  meaning of DISCONTINUITY: {status: todo, why: "named as in opendnp3; no source shows that it is meant for a counter that starts again"}
-  freeze at a time: {status: done, how: "times and intervals as CODESYS documents them for its master; tested with the gateway's own master, because no peer sends the request", proof: [*functions]}
-  writing files: {status: exempt, why: "refused, because the files belong to the configuration"}
-  events of frozen counters, also over a restart: {status: done, how: "with `frozen_class`; opendnp3 freezes and receives them", proof: &notes [tests/drivers/dnp3/test_dnp3_notes.py, *functions, tests/system/test_dnp3_outstation.py]}
-  events of commands from any source (groups 13 and 43): {status: done, how: "with `command_class`; opendnp3 receives each one with its status", proof: *notes}
-  events of commands to a tag that a point with `expr` is calculated from: {status: todo, why: "only a point that shows the tag itself reports them"}
-  events of security statistics: {status: todo, why: "not written yet"}
-  the list of device attributes (g0v255): {status: todo, why: "its type is named as in opendnp3; no peer requests it"}
-  doubtful times of analog events: {status: todo, why: "sent without a mark, because an absolute time has none; binary events use g51v2"}
-  several outstations on one link: {status: done, how: "two masters of opendnp3 with a connection each; the gateway's own master with one connection for both", proof: [tests/drivers/dnp3/wire/test_dnp3_several.py, tests/system/test_dnp3_outstation.py]}
+  writing deadbands: {status: done, how: "requires `deadbands: accept`, and lasts until a restart; tested with opendnp3", proof: [*functions, tests/system/test_dnp3_outstation.py]}
+  ASSIGN_CLASS: {status: done, how: "requires `classes: accept`, applies to each master separately, and lasts until a restart; tested with opendnp3", proof: [*functions, tests/system/test_dnp3_outstation.py]}
+  reassigned events are independent of their old class: {status: todo, why: "on disk, events are grouped by their configured class. If a master does not read that class, reassigned events that are queued behind its events have to wait"}
+  FREEZE_CLEAR: {status: done, how: "requires `clear: accept` on the counter, and persists across restarts and device resets; in the test, opendnp3 clears a counter before a SIGKILL", proof: [tests/drivers/dnp3/test_dnp3_clearing.py, tests/pipeline/flow/test_resettable_counters.py, tests/system/test_dnp3_outstation.py]}
+  meaning of DISCONTINUITY: {status: todo, why: "the name follows opendnp3; no source confirms that the flag is meant for a counter that restarts"}
+  freeze at a time: {status: done, how: "times and intervals follow the CODESYS documentation for its master; tested with the gateway's own master, because no peer sends the request", proof: [*functions]}
+  writing files: {status: exempt, why: "rejected, because the files are part of the configuration"}
+  events of frozen counters, also over a restart: {status: done, how: "requires `frozen_class`; opendnp3 freezes the counters and receives the events", proof: &notes [tests/drivers/dnp3/test_dnp3_notes.py, *functions, tests/system/test_dnp3_outstation.py]}
+  events of commands from any source (groups 13 and 43): {status: done, how: "requires `command_class`; opendnp3 receives each event with its status", proof: *notes}
+  events of commands to a tag that a point with `expr` is calculated from: {status: todo, why: "only a point that exposes the tag directly reports them"}
+  events of security statistics: {status: todo, why: "not implemented yet"}
+  the list of device attributes (g0v255): {status: todo, why: "the name of its type follows opendnp3; no peer requests it"}
+  doubtful times of analog events: {status: todo, why: "sent without a flag, because an absolute time has no such flag; binary events use g51v2"}
+  several outstations on one link: {status: done, how: "tested with two opendnp3 masters on separate connections, and with the gateway's own master on one connection for both outstations", proof: [tests/drivers/dnp3/wire/test_dnp3_several.py, tests/system/test_dnp3_outstation.py]}
 
 master and outstation together:
-  every event arrives and no control is carried out twice, over links that lose, delay and cut: {status: done, how: "200 seeds in virtual time; only events without a CONFIRM are repeated", proof: [tests/drivers/dnp3/test_dnp3_line.py]}
-  confirmed link frames over a transport that repeats frames out of order: {status: exempt, why: "a serial line and TCP keep the order. Over UDP an old DIRECT OPERATE could be carried out again: use TCP"}
+  every event arrives and no control is carried out twice, over links that lose, delay and cut: {status: done, how: "200 seeds in virtual time; only events without a CONFIRM are resent", proof: [tests/drivers/dnp3/test_dnp3_line.py]}
+  confirmed link frames over a transport that repeats frames out of order: {status: exempt, why: "serial lines and TCP preserve the order. Over UDP an old DIRECT OPERATE could be executed again, so use TCP"}
 
 security:
-  session keys, challenges and replies, as master and as outstation: {status: done, how: "equal octet by octet to a recording of yadnp3's master, with each MAC and both key wraps", proof: &security [tests/drivers/dnp3/test_dnp3_authentication.py]}
+  session keys, challenges and replies, as master and as outstation: {status: done, how: "matches a recording of yadnp3's master octet for octet, with each MAC and both key wraps", proof: &security [tests/drivers/dnp3/test_dnp3_authentication.py]}
   replayed or late messages, and those of another user or key, prove nothing: {status: done, proof: *security}
-  an attacker without a key gets no control carried out, and none twice: {status: done, how: "200 seeds with spoiled, repeated and forged fragments while everything below is in use; afterwards both stations agree on keys again. A forged refusal can end a request, because errors are not authenticated", proof: [tests/drivers/dnp3/test_dnp3_secure_fuzz.py]}
-  aggressive mode, as master and as outstation: {status: done, how: "off by default; the same MAC as an example in go-dnp3's tests; no control is carried out twice over lines that lose, cut and delay. If an outstation refuses it, one direct command fails", proof: [tests/drivers/dnp3/test_dnp3_aggressive.py, tests/drivers/dnp3/test_dnp3_line.py, tests/drivers/dnp3/test_dnp3_served_security.py]}
+  an attacker without a key gets no control carried out, and none twice: {status: done, how: "200 seeds with corrupted, replayed and forged fragments, while all the features below are in use; afterwards both stations agree on keys again. A forged rejection can abort a request, because errors are not authenticated", proof: [tests/drivers/dnp3/test_dnp3_secure_fuzz.py]}
+  aggressive mode, as master and as outstation: {status: done, how: "off by default; the MAC matches an example in go-dnp3's tests; no control is executed twice over links that lose data, disconnect or delay. If an outstation rejects aggressive mode, one direct command fails", proof: [tests/drivers/dnp3/test_dnp3_aggressive.py, tests/drivers/dnp3/test_dnp3_line.py, tests/drivers/dnp3/test_dnp3_served_security.py]}
   a master challenges the outstation, which then proves what it said: {status: done, how: "solicited and unsolicited responses, as in go-dnp3 and DNP3-EXTRA", proof: [tests/drivers/dnp3/test_dnp3_response_authentication.py, tests/drivers/dnp3/test_dnp3_line.py, tests/drivers/dnp3/test_dnp3_security.py]}
-  update keys changed over the wire, method 4 (AES-256, SHA-256): {status: done, how: "with examples of DNP3-EXTRA's tests. Both stations store a key before they confirm it, and share one whatever is lost or late", proof: [tests/drivers/dnp3/test_dnp3_update_keys.py, tests/drivers/dnp3/test_dnp3_renewing.py, tests/drivers/dnp3/test_dnp3_line.py]}
-  the last three with a peer: {status: todo, why: "no peer that runs here has them: yadnp3 offers no Secure Authentication in Python, and its master neither uses aggressive mode nor challenges. Wireshark 4.0 reads the functions and headers, not the contents of the objects (tests/drivers/dnp3/test_dnp3_secure_wireshark.py)"}
-  challenges by a master for a user other than number 1: {status: todo, why: "they name the user whose session keys are in use; the sources only show user 1"}
-  adding and deleting users, roles, public keys, other methods, checking a key without changing it: {status: todo, why: "refused: the file defines the users, and each of them has all rights"}
-  an authority apart from the master: {status: todo, why: "the master itself has the authority's key"}
-  changed update keys at a second gateway: {status: todo, why: "only one gateway writes the file; copy it to the other"}
+  update keys changed over the wire, method 4 (AES-256, SHA-256): {status: done, how: "tested with examples from DNP3-EXTRA's tests. Both stations store a key before they confirm it, so they still share a key if any message is lost or late", proof: [tests/drivers/dnp3/test_dnp3_update_keys.py, tests/drivers/dnp3/test_dnp3_renewing.py, tests/drivers/dnp3/test_dnp3_line.py]}
+  the last three with a peer: {status: todo, why: "no peer that runs here supports them: yadnp3 offers no Secure Authentication in Python, and its master neither uses aggressive mode nor sends challenges. Wireshark 4.0 decodes the functions and headers, but not the contents of the objects (tests/drivers/dnp3/test_dnp3_secure_wireshark.py)"}
+  challenges by a master for a user other than number 1: {status: todo, why: "a challenge names the user whose session keys are in use; the sources show only user 1"}
+  adding and deleting users, roles, public keys, other methods, checking a key without changing it: {status: todo, why: "rejected: the file defines the users, and every user has all permissions"}
+  an authority apart from the master: {status: todo, why: "the master itself holds the authority's key"}
+  changed update keys at a second gateway: {status: todo, why: "only one gateway writes the file; copy it to the other gateway"}
   statistics as group 121: {status: done, how: "read by the gateway's own master; not part of class 0", proof: [tests/drivers/dnp3/wire/test_dnp3_statistics.py]}
   statistics as events (group 122): {status: todo, why: "counted, but not reported"}
-  an outstation of somebody else with Secure Authentication: {status: todo, why: "none is available for tests"}
+  an outstation of somebody else with Secure Authentication: {status: todo, why: "none is available for testing"}
   TLS, lists of allowed addresses: {status: done, proof: *wiring}
 
 diagnosis:
@@ -146,5 +147,5 @@ diagnosis:
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance:
-  silent-part: {status: exempt, why: "an outstation answers a poll as a whole and has no periodic messages; a point without events is unchanged"}
-  reduced-grant: {status: exempt, why: "no rate or queue is negotiated; classes that are refused as unsolicited are polled"}
+  silent-part: {status: exempt, why: "an outstation responds to a poll as a whole and sends no periodic messages; a point without events is unchanged"}
+  reduced-grant: {status: exempt, why: "no rate or queue is negotiated; if the outstation rejects unsolicited reporting for a class, the gateway polls that class"}

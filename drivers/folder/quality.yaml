@@ -1,6 +1,6 @@
-# What the folder driver can do, and what proves it. done: proven by the tests named; todo: missing.
+# Features of the folder driver and the tests that verify them. done: verified by the listed tests; todo: not implemented.
 protocol: files of the operating system
-stack: {status: done, how: "plain files, without a library"}
+stack: {status: done, how: "ordinary file access, without a library"}
 
 source:
   only complete files, each once, the oldest first: {status: done, proof: &source [tests/drivers/folder/test_folder_source.py]}
@@ -8,10 +8,10 @@ source:
   files that are not documents of the type are set aside: {status: done, proof: *source}
   folders that are missing, full or do not answer: {status: done, proof: *source}
   several documents in one file: {status: done, proof: [tests/features/documents/test_split_files.py]}
-  subfolders: {status: todo, why: "one folder without its subfolders"}
+  subfolders: {status: todo, why: "the driver reads one folder and ignores its subfolders"}
   a real network share: {status: todo, why: "tested with a simulated folder that hangs, not with an SMB or NFS server"}
 
 destination:
   files appear complete, under unique names: {status: done, proof: [tests/drivers/folder/test_folder_destination.py]}
   the same name when a document is sent again: {status: done, proof: [tests/drivers/folder/test_folder_destination.py]}
-  names without the gateway's id: {status: todo, why: "a file could then replace another one"}
+  names without the gateway's id: {status: todo, why: "one file could then overwrite another"}

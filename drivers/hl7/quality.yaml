@@ -1,11 +1,11 @@
-# What the gateway can do with HL7 v2, and what proves it. done: proven by the tests named; todo: missing, or not
-# confirmed by a source that can be named.
+# HL7 v2 features and the tests that verify them. done: verified by the listed tests; todo: not implemented, or not
+# confirmed by a citable source.
 #
 # Sources: HL7 v2.3, chapter 2, "Message delimiters", "Use of escape sequences in text fields" and 2.9.6 "Formatted
 # text"; 2.7.6 "Hexadecimal" of a later version as quoted by its work group; the data type DTM and table 0211 as
 # published by HL7 (v2+, hl7.eu). Other parts of the standard were not read.
 protocol: HL7 v2.x
-stack: {status: done, how: "own parser in wire/, places for routes and maps in documents.py"}
+stack: {status: done, how: "in-house parser in wire/; documents.py provides the field paths for routes and maps"}
 
 messages:
   delimiters of MSH-1 and MSH-2, chosen by the sender: {status: done, proof: &message [tests/drivers/hl7/test_hl7_message.py]}
@@ -17,13 +17,13 @@ messages:
   deleted values ("") differ from empty ones: {status: done, proof: *message}
   "character sets of MSH-18, ASCII without one: ISO 8859, UTF-8, Japanese, Chinese and Korean ones": {status: done, proof: *message}
   "`UNICODE` and common names outside table 0211; a doubled backslash in MSH-2": {status: done, proof: &modes [tests/drivers/hl7/test_hl7_ack_modes.py]}
-  "`UNICODE UTF-16`, `UNICODE UTF-32` and `CNS 11643-1992`": {status: todo, why: "not decoded: a map sets the message aside, and the reason names MSH-18"}
+  "`UNICODE UTF-16`, `UNICODE UTF-32` and `CNS 11643-1992`": {status: todo, why: "not decoded: a map dead-letters the message with a reason that names MSH-18"}
   truncation character of v2.7 and its escape sequence: {status: done, proof: *message}
   times keep their precision: {status: done, proof: *message}
   messages made from fields: {status: done, proof: [tests/drivers/hl7/test_hl7_message.py, translation_maps/documents/hl7/observation-to-oru-r01.yaml]}
   written messages with several segments of one name: {status: done, proof: &groups [tests/drivers/hl7/test_hl7_groups.py]}
   for maps, a segment counts with its patient and its order alone: {status: done, proof: *groups}
-  missing segments and fields, as warnings: {status: done, how: "the package hl7apy, which does not understand all messages", proof: [tests/drivers/hl7/test_hl7_structure.py]}
+  missing segments and fields, as warnings: {status: done, how: "uses the hl7apy package, which cannot parse all messages", proof: [tests/drivers/hl7/test_hl7_structure.py]}
   segments and fields with their names, for people: {status: done, proof: [tests/drivers/hl7/wire/test_hl7_field_names.py, tests/features/documents/test_readable.py]}
   order of segments: {status: todo, why: "not checked"}
 
@@ -37,14 +37,14 @@ validation: # gateway validate hl7
 
 routing:
   by type, control id, sender and any place of a message, however it was saved (MLLP frame, byte order mark, line ends, other character sets): {status: done, proof: [tests/features/documents/test_fields.py, tests/system/test_documents.py]}
-  several messages in one file, also as a batch: {status: done, how: "taken apart if the source says `split`", proof: [tests/features/documents/test_split_files.py]}
+  several messages in one file, also as a batch: {status: done, how: "split into single messages if the source sets `split`", proof: [tests/features/documents/test_split_files.py]}
 
 transport:
   frames of MLLP, however they are cut, with noise between them and without the last byte: {status: done, proof: &mllp [tests/drivers/hl7/wire/test_mllp.py]}
   what is too long, no MLLP or stops in the middle is closed, with a line in the log: {status: done, proof: [tests/drivers/hl7/wire/test_mllp.py, tests/system/test_mllp.py]}
   large batches do not stop scans, and read-ahead has a byte budget: {status: done, proof: [tests/drivers/hl7/test_hl7_large_input.py]}
   a message with attachments is translated up to 64 MiB, or refused at the source: {status: done, proof: [tests/features/documents/test_large_documents.py]}
-  translating or sending a message above 20 MB never holds the event loop for 50 ms: {status: todo, why: "copying and JSON encoding of an attachment are single calls, about 2 ms for each MB"}
+  translating or sending a message above 20 MB never holds the event loop for 50 ms: {status: todo, why: "copying an attachment and encoding it as JSON are each a single blocking call, about 2 ms per MB"}
   answers in original and enhanced mode, ERR of all versions: {status: done, proof: &answers [tests/drivers/hl7/test_hl7_acknowledgements.py]}
   acknowledgement modes, commit-only receivers, late refusals, an empty MSA-2: {status: done, proof: *modes}
   queries are refused unless they ask for a deferred response: {status: done, proof: *modes}
@@ -52,12 +52,12 @@ transport:
   application acknowledgements that arrive at a source are matched with sent messages: {status: done, proof: &late [tests/features/documents/test_document_acknowledgements.py]}
   reused control ids, receivers that close without an answer, a stop during the wait after CA: {status: done, proof: [tests/drivers/hl7/test_hl7_reconnects.py, tests/features/documents/test_document_acknowledgements.py]}
   an acknowledgement settles only a written message, and a constant control id does not stall after CA: {status: done, proof: [tests/drivers/hl7/test_hl7_reused_ids.py]}
-  a repeated AA at a source is recognised if its control id has been reused: {status: todo, why: "it counts for the next written message with that id"}
-  a constant control id with errors only and no CA: {status: todo, why: "each message waits `timeout` for the one before it"}
+  a repeated AA at a source is recognised if its control id has been reused: {status: todo, why: "it is matched to the next message that was sent with that id"}
+  a constant control id with errors only and no CA: {status: todo, why: "each message waits up to `timeout` for the previous message"}
   a reload of `keep` or `max` does not lose a late refusal: {status: done, proof: *late}
   application acknowledgements at a source are matched after a restart: {status: todo, why: "sent control ids are kept in memory only"}
   a message with CA is not sent again after a stop or reload: {status: done, proof: [tests/system/test_mllp_commit_only.py, tests/features/documents/test_stop_with_open_confirmations.py]}
-  a message that is open to a late refusal is not sent again after a crash: {status: todo, why: "the queue does not store CA"}
+  a message that is open to a late refusal is not sent again after a crash: {status: todo, why: "the queue does not persist the CA"}
   merges of a patient or an account with itself are refused: {status: done, proof: *answers}
   messages to receivers that are slow, silent, cut off or answer for another message: {status: done, proof: [tests/drivers/hl7/test_hl7_destination.py]}
   "what a receiver refuses is put aside, or holds the queue": {status: done, proof: [tests/features/documents/test_document_rejections.py]}

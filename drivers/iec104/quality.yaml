@@ -1,15 +1,15 @@
-# What the IEC 60870-5-104 driver can do, and what proves it. done: proven by the tests named; todo: missing, or not
-# confirmed by a source that can be named; exempt: left out on purpose, with the reason. The README claims nothing
-# beyond `done`.
+# Features of the IEC 60870-5-104 driver and the tests that verify them. done: verified by the listed tests; todo: not
+# implemented, or not confirmed by a citable source; exempt: omitted on purpose, with the reason. The README claims only
+# features that are `done`.
 #
-# The text of the standard is not free and was not read. Sources: the dissectors of Wireshark (packet-iec104.c) and scapy
-# (scapy.contrib.scada.iec104, which names the clauses); the interoperability lists (clause 9) of GE C60, F650 and UR, ABB
+# The standard is not freely available and was not read. Sources: the dissectors of Wireshark (packet-iec104.c) and scapy
+# (scapy.contrib.scada.iec104, which cites the clauses); the interoperability lists (clause 9) of GE C60, F650 and UR, ABB
 # RER615 and Beckhoff TF6500; Beckhoff's pages on the types; the descriptions of Apache PLC4X; the behaviour, not the
-# code, of lib60870-C; and two captures of the Information Trust Institute (tests/drivers/iec104/captures.txt).
+# code, of lib60870-C; and two captures from the Information Trust Institute (tests/drivers/iec104/captures.txt).
 #
-# Peer in the tests: c104 2.2.1, which is lib60870-C with an interface for Python.
+# Peer in the tests: c104 2.2.1, which is lib60870-C with Python bindings.
 protocol: IEC 60870-5-104 (with the application layer of IEC 60870-5-101)
-stack: {status: done, how: "own sans-IO stack in wire/"}
+stack: {status: done, how: "in-house sans-IO stack in wire/"}
 
 frames:
   I, S and U frames in any segmentation, several ASDUs in one segment: {status: done, proof: &apci [tests/drivers/iec104/wire/test_iec104_apci.py, tests/drivers/iec104/test_iec104_wireshark.py]}
@@ -19,42 +19,42 @@ frames:
 
 connection:
   STARTDT and STOPDT as both stations, with the unconfirmed states: {status: done, proof: &session [tests/drivers/iec104/wire/test_iec104_session.py, tests/drivers/iec104/test_iec104_interop.py]}
-  state diagrams of clause 5.3: {status: todo, why: "not seen. States, and the reasons to end a connection, follow lib60870-C: an S frame to a stopped station ends it, an I frame to a controlling station that waits for STARTDT con is accepted"}
+  state diagrams of clause 5.3: {status: todo, why: "the diagrams were not available. The states and the reasons for closing a connection follow lib60870-C: an S frame sent to a stopped station closes the connection, and an I frame sent to a controlling station that is waiting for STARTDT con is accepted"}
   k and w, acknowledgement in I and S frames, wrap-around of sequence numbers: {status: done, proof: *session}
   t1, t2, t3 and test frames: {status: done, proof: *session}
-  t0: {status: done, how: "the longest time for a connection to open", proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_driver_faults.py]}
+  t0: {status: done, how: "the timeout for establishing a connection", proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_driver_faults.py]}
   t1 with a peer that falls silent: {status: done, proof: [tests/drivers/iec104/test_iec104_interop.py]}
   the owner decides when frames are acknowledged, and is warned when t2 runs out: {status: done, proof: *session}
   ASDUs in front of invalid data are still delivered: {status: done, proof: *session}
   nothing is lost or reordered by cuts and delays, and only unacknowledged data are repeated: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_link.py]}
-  TLS with certificates on both sides: {status: done, how: "with c104 as the station, which refuses clients without a certificate", proof: &probe [tests/drivers/iec104/test_iec104_probe.py]}
-  rules of IEC 62351-3 on renegotiation, revocation and cipher suites: {status: todo, why: "its text is not free and was not read. TLS 1.2 or later, with the cipher suites of the system's OpenSSL"}
+  TLS with certificates on both sides: {status: done, how: "with c104 as the station, which rejects clients without a certificate", proof: &probe [tests/drivers/iec104/test_iec104_probe.py]}
+  rules of IEC 62351-3 on renegotiation, revocation and cipher suites: {status: todo, why: "that standard is not freely available and was not read. The gateway uses TLS 1.2 or later, with the cipher suites of the system's OpenSSL"}
 
 asdu:
   sizes of cause, common address and object address; originator, test and P/N bits; SQ in both directions: {status: done, proof: &asdu [tests/drivers/iec104/test_iec104_asdu.py]}
-  other sizes than those of 104, with a peer: {status: todo, why: "no peer has them; only encoded and decoded again"}
+  other sizes than those of 104, with a peer: {status: todo, why: "no peer supports them; tested only by encoding and then decoding"}
   types 1, 3, 5, 7, 9, 11, 13, 15, 20 and 30 to 40: {status: done, how: "the same values as c104 in both directions", proof: &peers [tests/drivers/iec104/test_iec104_interop.py, tests/drivers/iec104/test_iec104_wireshark.py]}
-  quality of types 7 and 33 from c104: {status: todo, why: "c104 2.2.1 always sends bitstrings with quality 0; Wireshark reads the gateway's"}
-  type 21: {status: done, how: "Wireshark reads it; not tested with c104", proof: [tests/drivers/iec104/test_iec104_wireshark.py]}
+  quality of types 7 and 33 from c104: {status: todo, why: "c104 2.2.1 always sends bitstrings with quality 0; Wireshark decodes the quality that the gateway sends"}
+  type 21: {status: done, how: "Wireshark decodes it; not tested with c104", proof: [tests/drivers/iec104/test_iec104_wireshark.py]}
   commands 45 to 51 and 58 to 64: {status: done, proof: *peers}
-  value of types 51 and 64 from c104: {status: todo, why: "c104 2.2.1 always sends 0; it accepts the gateway's with their values"}
+  value of types 51 and 64 from c104: {status: todo, why: "c104 2.2.1 always sends 0; it receives the values that the gateway sends correctly"}
   types 100, 101, 102, 103, 107: {status: done, proof: *peers}
-  types 70, 105, 110, 111, 112: {status: done, how: "Wireshark reads them; 70 is also in a capture", proof: &wireshark [tests/drivers/iec104/test_iec104_wireshark.py, tests/drivers/iec104/test_iec104_asdu.py]}
-  types 120 to 125 of file transfer: {status: done, how: "equal to the octets of a published trace", proof: &files [tests/drivers/iec104/wire/test_iec104_files.py]}
-  types 113, 126 and 127: {status: done, how: "scapy reads them, whose authors had the text of the standard", proof: &scapy [tests/drivers/iec104/test_iec104_scapy.py]}
-  types 2 to 16 with CP24Time2a: {status: done, how: "104 does not use them; Wireshark reads them", proof: *wireshark}
-  types 17 to 19, 104, 106: {status: done, how: "104 does not use them; scapy reads them", proof: *scapy}
-  other types: {status: done, how: "kept as octets", proof: *asdu}
-  all causes of transmission: {status: done, how: "names as in Wireshark 4.0; every number from 0 to 63 is kept", proof: *asdu}
-  cause and number of objects that a request may have: {status: done, how: "the codec reads and writes every combination; the server answers wrong ones with the right negative cause", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_requests.py]}
+  types 70, 105, 110, 111, 112: {status: done, how: "Wireshark decodes them; type 70 also occurs in a capture", proof: &wireshark [tests/drivers/iec104/test_iec104_wireshark.py, tests/drivers/iec104/test_iec104_asdu.py]}
+  types 120 to 125 of file transfer: {status: done, how: "the octets match a published trace", proof: &files [tests/drivers/iec104/wire/test_iec104_files.py]}
+  types 113, 126 and 127: {status: done, how: "scapy decodes them, and its authors had access to the standard", proof: &scapy [tests/drivers/iec104/test_iec104_scapy.py]}
+  types 2 to 16 with CP24Time2a: {status: done, how: "104 does not use them; Wireshark decodes them", proof: *wireshark}
+  types 17 to 19, 104, 106: {status: done, how: "104 does not use them; scapy decodes them", proof: *scapy}
+  other types: {status: done, how: "kept as raw octets", proof: *asdu}
+  all causes of transmission: {status: done, how: "the names follow Wireshark 4.0; every number from 0 to 63 is preserved", proof: *asdu}
+  cause and number of objects that a request may have: {status: done, how: "the codec decodes and encodes every combination; the server responds to invalid ones with the matching negative cause", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_requests.py]}
   an ASDU with a wrong length is logged and acknowledged, and affects nothing else: {status: done, how: "as client and as server", proof: [tests/drivers/iec104/test_iec104_asdu.py, &doubtful tests/drivers/iec104/test_iec104_doubtful.py, tests/drivers/iec104/test_iec104_controlled.py]}
   any octets at all: {status: done, how: "in bounded time and memory", proof: [tests/drivers/iec104/wire/test_iec104_fuzz.py, tests/drivers/iec104/test_iec104_any.py]}
-  NaN with a payload: {status: todo, why: "a signalling NaN is read as a quiet one, which changes its octets"}
+  NaN with a payload: {status: todo, why: "a signalling NaN is decoded as a quiet NaN, which changes its octets"}
 
 time:
   CP56Time2a and CP24Time2a with IV, SU, substituted and reserved bits: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_timetag.py, tests/drivers/iec104/test_iec104_wireshark.py]}
   the century of the two-digit year: {status: todo, why: "read as 2000 to 2099; no source confirms this for years from 70 on"}
-  a year above 99, as one captured device sends it: {status: done, how: "shown as it is, without a calendar time", proof: [tests/drivers/iec104/wire/test_iec104_timetag.py]}
+  a year above 99, as one captured device sends it: {status: done, how: "shown as received, and not converted to a calendar time", proof: [tests/drivers/iec104/wire/test_iec104_timetag.py]}
 
 controlling station:
   value, quality and time of every type: {status: done, how: "a driver with a journal, connected to c104", proof: [tests/drivers/iec104/test_iec104_information.py, tests/drivers/iec104/test_iec104_zone.py, &c104driver tests/drivers/iec104/test_iec104_driver_interop.py]}
@@ -62,23 +62,23 @@ controlling station:
   an event during an interrogation is newer than the interrogated value: {status: done, proof: *driver}
   points that are missing in a complete interrogation become bad, those missing in an incomplete one do not: {status: done, proof: [*doubtful]}
   a station that falls silent or disappears among others becomes bad as a whole: {status: done, proof: [*doubtful]}
-  counter interrogation with freeze: {status: done, how: "with a scripted station; c104 is asked for counters without a freeze", proof: *driver}
+  counter interrogation with freeze: {status: done, how: "tested with a scripted station; with c104, counters are interrogated without a freeze", proof: *driver}
   clock synchronisation, only while the gateway's clock is synchronised: {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, *c104driver]}
   direct and selected commands, termination, read-back, limits, late answers: {status: done, proof: [tests/drivers/iec104/test_iec104_commands.py, *c104driver]}
   "`acknowledge: received`": {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_storms.py]}
   frames are acknowledged after they are on disk; a journal that is too slow stops data transfer: {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_storms.py]}
-  no event is lost or reordered by cuts, slow disks and crashes, and only unacknowledged ones arrive twice: {status: done, how: "200 seeds in virtual time, any number with --fuzz; the real gateway is killed", proof: [tests/drivers/iec104/test_iec104_storms.py, tests/system/test_iec104_stations.py]}
+  no event is lost or reordered by cuts, slow disks and crashes, and only unacknowledged ones arrive twice: {status: done, how: "200 seeds in virtual time, or any number with --fuzz; another test kills the real gateway", proof: [tests/drivers/iec104/test_iec104_storms.py, tests/system/test_iec104_stations.py]}
   20,000 spontaneous values, none lost: {status: done, proof: [*c104driver]}
   redundancy groups, several hosts: {status: done, how: "in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py, tests/drivers/iec104/test_iec104_storms.py]}
-  redundancy groups with a station of somebody else: {status: todo, why: "c104 has no redundancy groups as a station"}
-  a station that silently gives its data to another client: {status: done, how: "after t3 of silence the gateway sends an S frame, and stations based on lib60870 then end the connection; in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py]}
+  redundancy groups with a station of somebody else: {status: todo, why: "c104 does not support redundancy groups as a station"}
+  a station that silently gives its data to another client: {status: done, how: "after t3 without traffic the gateway sends an S frame, and stations based on lib60870 then close the connection; tested in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py]}
   one more interrogation after delayed data: {status: done, proof: *driver}
   periodic values within the deadband are not repeated: {status: done, proof: *driver}
-  test, reset process, read, parameters by `gateway probe iec104`: {status: done, how: "parameters only as frames, because c104 accepts none", proof: *probe}
-  fetching files by `gateway probe iec104`: {status: done, how: "from the gateway's own server, with the octets of a published trace", proof: [tests/drivers/iec104/wire/test_iec104_files.py, tests/drivers/iec104/test_iec104_probe.py]}
-  sending files by `gateway probe iec104`: {status: done, how: "to the gateway's own server, in the sequence of lib60870-C", proof: *probe}
-  sending files to a station of somebody else: {status: todo, why: "c104 accepts none"}
-  query log by `gateway probe iec104`: {status: done, how: "to the gateway's own server; the transfer that follows is that of any file", proof: *files}
+  test, reset process, read, parameters by `gateway probe iec104`: {status: done, how: "for parameters only the frames are checked, because c104 does not accept parameters", proof: *probe}
+  fetching files by `gateway probe iec104`: {status: done, how: "from the gateway's own server; the octets match a published trace", proof: [tests/drivers/iec104/wire/test_iec104_files.py, tests/drivers/iec104/test_iec104_probe.py]}
+  sending files by `gateway probe iec104`: {status: done, how: "to the gateway's own server, using the same message sequence as lib60870-C", proof: *probe}
+  sending files to a station of somebody else: {status: todo, why: "c104 does not accept files"}
+  query log by `gateway probe iec104`: {status: done, how: "sent to the gateway's own server; an ordinary file transfer follows", proof: *files}
 
 diagnosis:
   frames in words: {status: done, proof: *asdu}
@@ -91,34 +91,34 @@ controlled station:
   spontaneous, cyclic, background scan, on request: {status: done, proof: &served [tests/drivers/iec104/test_iec104_controlled.py]}
   return information caused by a remote command (cause 11): {status: done, how: "for the first change within 10 s", proof: *served}
   return information caused by a local command (cause 12): {status: todo, why: "sent with cause 3"}
-  every event once and in order to each redundancy group, over cuts, stops and restarts: {status: done, how: "only unconfirmed events are repeated", proof: [tests/drivers/iec104/test_iec104_cuts.py]}
+  every event once and in order to each redundancy group, over cuts, stops and restarts: {status: done, how: "only unconfirmed events are resent", proof: [tests/drivers/iec104/test_iec104_cuts.py]}
   20,000 values as fast as possible, none lost: {status: done, proof: *c104server}
-  SIGKILL under load, every committed event arrives: {status: done, how: "events that were confirmed in the last tenths of a second can be repeated", proof: *c104server}
+  SIGKILL under load, every committed event arrives: {status: done, how: "events that were confirmed in the last few tenths of a second may be resent", proof: *c104server}
   two control centres without names in `clients` take no events from each other: {status: done, proof: *served}
   one started connection for each group, the newest one; other addresses are refused: {status: done, proof: *served}
   general and group interrogation with the values of one moment, later events after it: {status: done, proof: *served}
   counter interrogation, freeze: {status: done, proof: *served}
-  counter reset: {status: exempt, why: "refused, because the counters belong to the devices"}
+  counter reset: {status: exempt, why: "rejected, because the counters belong to the devices"}
   sequence number of counters of other protocols: {status: todo, why: "always 0"}
   read, test command, end of initialisation: {status: done, proof: *served}
-  clock synchronisation: {status: done, how: "refused, or confirmed without setting the gateway's clock", proof: *served}
-  reset process: {status: done, how: "refused, or accepted with qualifier 1", proof: *served}
+  clock synchronisation: {status: done, how: "rejected, or confirmed without setting the gateway's clock", proof: *served}
+  reset process: {status: done, how: "rejected, or accepted with qualifier 1", proof: *served}
   direct and selected commands of every type, confirmed with the result at the device: {status: done, proof: [tests/system/test_iec104_server.py, tests/drivers/iec104/test_iec104_controlled_commands.py]}
   time-out of a selection, deactivation, selections end with their connection: {status: done, proof: &commands [tests/drivers/iec104/test_iec104_controlled_commands.py]}
-  length of a pulse (QU), QL: {status: todo, why: "accepted and ignored: the configuration of the device decides"}
-  commands with an old time tag: {status: done, how: "refused; while the gateway's clock is not synchronised, all of them are", proof: *commands}
+  length of a pulse (QU), QL: {status: todo, why: "accepted and ignored: the device's configuration applies instead"}
+  commands with an old time tag: {status: done, how: "rejected; while the gateway's clock is not synchronised, all time-tagged commands are rejected", proof: *commands}
   unknown type, cause, common address and object address: {status: done, proof: *served}
   floods, half-open connections, repeated reconnects, commands while data transfer is stopped: {status: done, proof: *served}
-  which connection ends when two of a group are started: {status: todo, why: "the older one is closed. The text of the standard was not seen; lib60870 stops it and keeps it open"}
+  which connection ends when two of a group are started: {status: todo, why: "the gateway closes the older connection. The standard was not available; lib60870 stops the older connection and keeps it open"}
   TLS with certificates on both sides: {status: done, proof: *c104server}
-  session resumption and renegotiation of IEC 62351-3, revocation lists: {status: todo, why: "as in Python's ssl module"}
-  thresholds of measured values (110 to 113): {status: done, how: "a deadband for one group, until the gateway restarts; kinds and qualifiers as in lib60870-C, Wireshark reads the answers", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_event_encoder.py]}
-  smoothing factor, low and high limit (110 to 112): {status: todo, why: "stored and confirmed as not in operation (POP), without an effect"}
-  parameters with addresses of their own, in interrogations, for periodic transmission (113): {status: todo, why: "a parameter has the address of its measured value, because no peer was seen with others; periodic transmission is refused, because the configuration defines it"}
-  files that clients fetch (120 to 125): {status: done, how: "by the gateway's own client, with the octets of a published trace", proof: [tests/drivers/iec104/wire/test_iec104_filing.py, &served_files tests/drivers/iec104/test_iec104_controlled_files.py]}
-  directory (126): {status: done, how: "requested and answered with cause 5, the last file marked, as by stations based on lib60870-C; Wireshark reads only its header", proof: [*served_files]}
-  files that clients send: {status: done, how: "into one folder with a limit, confirmed after they are on disk; from the gateway's own client, in the sequence of lib60870-C", proof: [*served_files]}
-  query log (127): {status: done, how: "what was changed in a folder in a given time; from the gateway's own client, because no peer sends it", proof: [*served_files]}
+  session resumption and renegotiation of IEC 62351-3, revocation lists: {status: todo, why: "the behaviour is that of Python's ssl module"}
+  thresholds of measured values (110 to 113): {status: done, how: "sets a deadband for one group until the gateway restarts; kinds and qualifiers follow lib60870-C, and Wireshark decodes the responses", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_event_encoder.py]}
+  smoothing factor, low and high limit (110 to 112): {status: todo, why: "stored and confirmed as not in operation (POP); they have no effect"}
+  parameters with addresses of their own, in interrogations, for periodic transmission (113): {status: todo, why: "a parameter has the address of its measured value, because no peer was seen to use other addresses; periodic transmission is rejected, because the configuration defines it"}
+  files that clients fetch (120 to 125): {status: done, how: "tested with the gateway's own client; the octets match a published trace", proof: [tests/drivers/iec104/wire/test_iec104_filing.py, &served_files tests/drivers/iec104/test_iec104_controlled_files.py]}
+  directory (126): {status: done, how: "request and response use cause 5 and the last file is marked, as in stations based on lib60870-C; Wireshark decodes only the header", proof: [*served_files]}
+  files that clients send: {status: done, how: "stored in one folder with a limit, and confirmed once they are on disk; tested with the gateway's own client, using the same message sequence as lib60870-C", proof: [*served_files]}
+  query log (127): {status: done, how: "returns what changed in a folder within a given period; tested with the gateway's own client, because no peer sends the request", proof: [*served_files]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance:

@@ -1,11 +1,11 @@
-# What the Modbus driver can do, and what proves it. done: proven by the tests named; todo: missing; exempt: left out on
-# purpose, with the reason. The README claims nothing beyond `done`.
+# Features of the Modbus driver and the tests that verify them. done: verified by the listed tests; todo: not
+# implemented; exempt: omitted on purpose, with the reason. The README claims only features that are `done`.
 protocol: Modbus (MODBUS Application Protocol Specification V1.1b3)
-stack: {status: done, how: "own sans-IO stack in wire/, see docs/development/modbus.md"}
+stack: {status: done, how: "in-house sans-IO stack in wire/, see docs/development/modbus.md"}
 
 transports:
   tcp: {status: done, proof: [tests/drivers/modbus/wire/test_wire_mbap.py, tests/drivers/modbus/test_driver_interop.py]}
-  tls: {status: done, how: "client and server; the role in a client's certificate decides what it may do", proof: [tests/drivers/modbus/test_transport_interop.py, tests/drivers/modbus/test_transport.py, tests/drivers/modbus/test_role.py, tests/system/test_server_transports.py]}
+  tls: {status: done, how: "client and server; the role in a client's certificate determines its permissions", proof: [tests/drivers/modbus/test_transport_interop.py, tests/drivers/modbus/test_transport.py, tests/drivers/modbus/test_role.py, tests/system/test_server_transports.py]}
   udp: {status: done, proof: [tests/aio/test_udp.py, tests/drivers/modbus/test_transport_interop.py]}
   rtu: {status: done, proof: [tests/drivers/modbus/wire/test_wire_rtu.py, tests/drivers/modbus/test_transport_interop.py, tests/aio/test_serial.py]}
   ascii: {status: done, proof: [tests/drivers/modbus/wire/test_wire_ascii.py, tests/drivers/modbus/test_transport_interop.py, tests/aio/test_serial.py]}
@@ -13,7 +13,7 @@ transports:
   unplugged and plugged in again: {status: done, proof: [tests/aio/test_serial.py, tests/drivers/modbus/test_transport_interop.py]}
   a port that hangs or does not send delays no other link: {status: done, proof: [tests/aio/test_serial.py]}
   real adapters: {status: todo, why: "all serial tests use pseudo-terminals; no real UART, USB adapter or parity was tested"}
-  rs-485 direction control: {status: todo, why: "the bytes of TIOCSRS485 are compared with linux/serial.h, and a simulated kernel answers (tests/aio/test_rs485.py); no port with an RS-485 mode was tested"}
+  rs-485 direction control: {status: todo, why: "the bytes of TIOCSRS485 are compared with linux/serial.h, and a simulated kernel responds (tests/aio/test_rs485.py); no port with an RS-485 mode was tested"}
   broadcasts on a line: {status: done, proof: [tests/drivers/modbus/test_transport.py]}
 
 roles:
@@ -25,7 +25,7 @@ functions:
   write single (5, 6): {status: done, proof: [tests/drivers/modbus/test_write.py, tests/drivers/modbus/test_driver_interop.py]}
   write multiple (15, 16): {status: done, proof: [tests/drivers/modbus/test_write.py, tests/drivers/modbus/test_driver_interop.py]}
   mask write (22): {status: done, proof: [tests/drivers/modbus/test_write.py, tests/drivers/modbus/test_driver_interop.py]}
-  # "wire": wire/ has them for client and server, and `gateway probe` can send them; tags do not use them.
+  # "wire": wire/ implements the function for client and server, and `gateway probe` can send it; tags do not use it.
   read and write (23): {status: done, how: wire, proof: &functions [tests/drivers/modbus/wire/test_wire_pdu.py, tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_functions_interop.py]}
   files (20, 21): {status: done, how: wire, proof: *functions}
   fifo (24): {status: done, how: wire, proof: *functions}
@@ -41,13 +41,13 @@ values:
   types of meters and inverters: {status: done, proof: [tests/drivers/modbus/test_value_types.py]}
   scale, invalid, range: {status: done, proof: [tests/drivers/modbus/test_values.py, tests/drivers/modbus/test_value_types.py]}
   writing a value with a scale factor in the device: {status: done, proof: [tests/drivers/modbus/test_write.py], how: "the factor is read before each write; if the device changes it in between, the old factor applies"}
-  source timestamps: {status: exempt, why: "the protocol has none; values have the time at which the answer arrived"}
+  source timestamps: {status: exempt, why: "the protocol has none; values are timestamped when the response arrives"}
 
 maps:
   device maps by name, their sources and cases: {status: done, proof: [tests/pipeline/maps/test_device_maps.py, tests/config/test_maps.py]}
   shifted maps: {status: done, proof: [tests/drivers/modbus/test_assemble.py]}
   import from other programs, with a remark and its place for everything left out: {status: done, proof: [tests/drivers/modbus/tools/test_importing.py, tests/drivers/modbus/tools/test_importing_tables.py, tests/drivers/modbus/tools/test_importing_homeassistant.py]}
-  maps tested with real devices: {status: todo, why: "no device was available. Registers and types are those of the sources; five maps were compared in two sources throughout"}
+  maps tested with real devices: {status: todo, why: "no device was available. Registers and types come from the source documents; five maps were fully cross-checked against two sources"}
 
 reading:
   few requests, holes allowed or forbidden: {status: done, proof: [tests/drivers/modbus/test_planner.py]}
@@ -57,7 +57,7 @@ reading:
   a quality for each exception: {status: done, proof: [tests/drivers/modbus/test_driver_rejections.py]}
   one connection to a host, more only if configured: {status: done, proof: [tests/config/test_cases_config.py, tests/drivers/modbus/test_transport.py]}
   several requests in flight: {status: done, proof: [tests/drivers/modbus/test_driver_schedule.py]}
-  "`max_in_flight: auto`": {status: done, how: "with simulated devices that accept some requests at once, refuse them, or mix up their answers; no real device was tested", proof: [tests/drivers/modbus/test_parallel.py]}
+  "`max_in_flight: auto`": {status: done, how: "tested with simulated devices that accept several concurrent requests, reject them, or mix up their responses; no real device was tested", proof: [tests/drivers/modbus/test_parallel.py]}
   schedule without drift, overruns counted: {status: done, proof: [tests/drivers/modbus/test_driver_schedule.py]}
   coils as bits of one number, in one request: {status: done, proof: [tests/drivers/modbus/test_values.py, tests/drivers/modbus/test_values_in_blocks.py]}
 
@@ -74,11 +74,11 @@ faults:
   a dead device does not slow the others: {status: done, proof: [tests/drivers/modbus/test_driver.py]}
   three of 32 slaves dead on one wire, the others keep 95 % of their rate: {status: done, proof: [tests/drivers/modbus/test_line_sharing.py]}
   noise, cut frames and late answers on a serial line: {status: done, proof: [tests/drivers/modbus/wire/test_wire_rtu.py, tests/drivers/modbus/wire/test_wire_ascii.py, tests/drivers/modbus/wire/test_wire_line_client.py]}
-  an answer later than twice its time-out, to a request of the same shape to the same slave: {status: exempt, why: "serial lines have no transaction identifiers; only a time-out above the slave's longest delay prevents this"}
+  an answer later than twice its time-out, to a request of the same shape to the same slave: {status: exempt, why: "serial lines have no transaction identifiers; the only protection is a timeout longer than the slave's longest delay"}
   a device that answers but has stopped working is stale: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
   heartbeat for the device: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
   time-outs that adapt to the device: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
-  a device that is silent only at some addresses: {status: todo, why: "it counts as dead; only refusals help to find the address"}
+  a device that is silent only at some addresses: {status: todo, why: "the device is treated as dead; the gateway can locate a bad address only if the device rejects the request"}
 
 writing:
   choice of the function: {status: done, proof: [tests/drivers/modbus/test_write.py]}
@@ -94,7 +94,7 @@ server:
   broadcasts, listen only mode, event log, counters of a serial line: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
   identification in parts of 253 bytes: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
   allowed addresses, number of connections, idle time: {status: done, proof: [tests/aio/test_listener.py, tests/system/test_server_transports.py]}
-  no refusal asks the client to repeat a write: {status: done, how: "never exception 6; refusals by the device or its driver are exception 4", proof: [tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_line_server.py]}
+  no refusal asks the client to repeat a write: {status: done, how: "the server never returns exception 6; a rejection by the device or its driver gives exception 4", proof: [tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_line_server.py]}
   writes are answered with their result: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
 
 diagnosis:
@@ -106,14 +106,14 @@ tools:
   simulator, every transport, every shipped map: {status: done, proof: [tests/drivers/modbus/tools/test_simulate.py, tests/drivers/modbus/test_simulator_units.py, tests/drivers/modbus/test_simulator_maps.py]}
   the driver shows no wrong value with any injected fault: {status: done, proof: [tests/drivers/modbus/tools/test_simulator_driver.py, tests/drivers/modbus/tools/test_simulator_faults.py]}
   simulated files, queues and diagnostics of a device: {status: todo, why: "the simulator has the four tables and functions 17 and 43/14; on serial lines also 8, 11 and 12"}
-  timing of a serial line on a pseudo-terminal: {status: exempt, why: "a pseudo-terminal delivers bytes at once; only the silence before an answer is kept"}
+  timing of a serial line on a pseudo-terminal: {status: exempt, why: "a pseudo-terminal delivers bytes immediately; only the silent interval before a response is preserved"}
   scan: {status: done, proof: [tests/drivers/modbus/tools/test_survey.py, tests/drivers/modbus/tools/test_probe.py]}
-  scan of registers that can only be read together: {status: todo, why: "the scan tries single addresses; if a device refuses half a value, the value is found only within a block that is answered as a whole"}
+  scan of registers that can only be read together: {status: todo, why: "the scan tries single addresses; if a device rejects a read of half a value, the value is found only within a block that the device returns in full"}
   probe: {status: done, proof: [tests/drivers/modbus/tools/test_probe.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance:
-  device-clock: &no-time {status: exempt, why: "a response carries no time; values always have the gateway's"}
+  device-clock: &no-time {status: exempt, why: "a response has no timestamp; values always get the gateway's time"}
   gateway-time: *no-time
   event-order: {status: exempt, why: "devices are polled and send no events"}
   reduced-grant: {status: exempt, why: "nothing is negotiated"}

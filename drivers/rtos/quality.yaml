@@ -1,33 +1,33 @@
-# What the gateway can do with boards that run a real-time operating system, and what proves it. done: proven by the
-# tests named; todo: not built; exempt: no test can run it here, and why.
+# Features for boards that run a real-time operating system, and the tests that verify them. done: verified by the
+# listed tests; todo: not implemented; exempt: cannot be tested here, with the reason.
 protocol: SMP ("mcumgr"), versions 1 and 2
-stack: {status: done, how: "firmware_bridge/wire: CBOR, messages, lines of a serial port, one request at a time", proof: [tests/firmware_bridge/wire]}
+stack: {status: done, how: "firmware_bridge/wire: CBOR, messages, line framing for serial ports, one request at a time", proof: [tests/firmware_bridge/wire]}
 
 peers:
   Zephyr 4.4 as a Linux process, over UDP and a serial port: {status: done, proof: &zephyr [tests/drivers/rtos/test_rtos_zephyr.py]}
   Zephyr 4.4 with MCUboot on an emulated microbit: {status: done, proof: *zephyr}
-  a board on a desk: {status: exempt, why: "never tried; yours is proven in a minute by `gateway probe rtos … selftest`"}
+  a board on a desk: {status: exempt, why: "never tested; `gateway probe rtos … selftest` checks your board in a minute"}
   Linux, with the agent: {status: done, proof: &agent [tests/firmware_bridge/test_agent.py, tests/drivers/rtos/test_rtos_agent.py]}
   smpclient and mcumgr-toolkit as clients of the agent and of the simulated board: {status: done, proof: &clients [tests/firmware_bridge/test_third_party_clients.py]}
   FreeRTOS 11.2.0 as a Linux process, with the agent in C++ firmware: {status: done, proof: &freertos [tests/firmware_bridge/test_agent_on_freertos.py]}
   a Cortex-M3 without a system of others, emulated, with the agent on its serial port: {status: done, proof: &m3 [tests/firmware_bridge/test_agent_on_a_microcontroller.py]}
-  Zephyr 3.5, with the agent as a module: {status: exempt, why: "tests use a stand-in (tests/firmware_bridge/test_agent_ports.py). Tried by hand on 2026-12-24 with the development tree of 3.5 (3.4.99), board native_sim_64, a Linux process, over UDP: selftest, tasks, heap, a pool, a timer, jobs, a missed deadline, an inversion, points, signed writes, a buffer, leases, and SMP's own groups shut without the key. Images were not updated"}
-  Zephyr 4, with the agent as a module: {status: exempt, why: "never built with it: written from its public headers, and run on a stand-in"}
-  VxWorks, QNX: {status: exempt, why: "never run on the real system. The agent's ports are written from public manuals and headers and run on stand-ins (tests/firmware_bridge/test_agent_ports.py); firmware_bridge/agent/README.md says how to try them"}
+  Zephyr 3.5, with the agent as a module: {status: exempt, why: "the tests use a mock (tests/firmware_bridge/test_agent_ports.py). Tested manually on 2026-12-24 over UDP with the development tree of 3.5 (3.4.99) on board native_sim_64, which is a Linux process: selftest, tasks, heap, a pool, a timer, jobs, a missed deadline, a priority inversion, points, signed writes, a buffer, leases, and that the standard SMP groups are locked without the key. Image updates were not tested"}
+  Zephyr 4, with the agent as a module: {status: exempt, why: "never built with Zephyr 4: the port is based on its public headers, and runs against a mock"}
+  VxWorks, QNX: {status: exempt, why: "never run on the real systems. The agent's ports are based on public manuals and headers, and run against mocks (tests/firmware_bridge/test_agent_ports.py); firmware_bridge/agent/README.md explains how to test them"}
 
 reading:
   tasks with priority, rank, state, stack and load: {status: done, proof: *zephyr}
   counters of the firmware: {status: done, proof: *zephyr}
-  memory pools: {status: done, how: "with the agent; Zephyr 4.4 by itself has no statistics of them", proof: [tests/firmware_bridge/test_agent_internals.py, tests/firmware_bridge/test_agent_pages.py]}
+  memory pools: {status: done, how: "requires the agent; Zephyr 4.4 alone has no memory pool statistics", proof: [tests/firmware_bridge/test_agent_internals.py, tests/firmware_bridge/test_agent_pages.py]}
   values of the application with the board's time, deadlines, locks, timers, the log, why it started: {status: done, proof: *agent}
   which job can be late: {status: done, proof: &simulated [tests/firmware_bridge/test_simulated_board.py]}
   interrupts, missed deadlines, priority inversions: {status: done, proof: *m3}
   heaps: {status: done, proof: [tests/firmware_bridge/test_agent_on_freertos.py, tests/firmware_bridge/test_agent_internals.py, &lacking tests/drivers/rtos/test_rtos_lacking.py]}
   what a system cannot do, as a fault of the configuration that says what there is instead: {status: done, proof: [*lacking]}
   stacks and loads that the firmware does not measure are not good: {status: done, proof: &imperfect [tests/drivers/rtos/test_rtos_imperfect_boards.py]}
-  priorities of Zephyr before 3.2, which have no sign: {status: done, how: "with scripted answers", proof: *imperfect}
+  priorities of Zephyr before 3.2, which have no sign: {status: done, how: "tested with scripted responses", proof: *imperfect}
   more tasks than the agent can list are reported: {status: done, proof: *freertos}
-  a point whose task has stopped setting it: {status: todo, why: "firmware declares no period for a point, so it stays good while the board answers; job:NAME.missed shows a task that hangs"}
+  a point whose task has stopped setting it: {status: todo, why: "the firmware declares no period for a point, so the point stays good as long as the board responds; job:NAME.missed reveals a task that hangs"}
 
 control:
   by hand: {status: done, how: "gateway probe rtos", proof: &hand [tests/drivers/rtos/tools/test_rtos_by_hand.py]}
@@ -49,7 +49,7 @@ firmware:
   a new image that hangs or that nobody confirms is given up by the board itself: {status: done, proof: [tests/firmware_bridge/test_agent_internals.py, tests/firmware_bridge/test_simulated_board.py]}
   a simulated board, also in the place of one that does not answer: {status: done, proof: *substitute}
   files: {status: done, proof: *zephyr}
-  settings: {status: done, how: "Zephyr's test firmware has none to change, so that mcumgr-toolkit and the simulated board prove them", proof: *clients}
+  settings: {status: done, how: "Zephyr's test firmware has no settings to change, so they are tested with mcumgr-toolkit and the simulated board", proof: *clients}
 
 conformance:
   device-clock: &no-date {status: exempt, why: "a board reports the age of a value, not a date; the time is computed from the gateway's clock"}

@@ -1,12 +1,12 @@
-# What the gateway can do with Siemens S7 controllers, and what proves it. done: proven by the tests named; todo: not
-# built; exempt: no test can run it here, and why.
+# Features of the Siemens S7 driver and the tests that verify them. done: verified by the listed tests; todo: not
+# implemented; exempt: cannot be tested here, with the reason.
 protocol: S7 communication over ISO on TCP (RFC 1006)
-stack: {status: done, how: "python-snap7 encodes requests and keeps the connection", proof: &snap7 [tests/drivers/s7/test_s7_snap7.py]}
+stack: {status: done, how: "python-snap7 encodes the requests and manages the connection", proof: &snap7 [tests/drivers/s7/test_s7_snap7.py]}
 
 peers:
   Snap7's server in C++: {status: done, proof: *snap7}
   python-snap7's server, as the simulator: {status: done, proof: [tests/drivers/s7/test_s7_simulator.py]}
-  a real controller: {status: exempt, why: "none was at hand"}
+  a real controller: {status: exempt, why: "none was available"}
 
 reading:
   inputs, outputs, flags and data blocks, in all listed types: {status: done, proof: *snap7}
@@ -19,12 +19,12 @@ reading:
   responses in several ISO packets: {status: done, how: "with a simulated controller", proof: *habits}
   a busy controller is asked again in the next scan: {status: done, proof: *habits}
   strings of up to 254 characters with any PDU, and text in a wrong encoding: {status: done, proof: *habits}
-  PUT/GET not allowed: {status: done, how: "with the answer's error code put in by a proxy", proof: *snap7}
+  PUT/GET not allowed: {status: done, how: "tested with a proxy that inserts the error code into the response", proof: *snap7}
   a controller that is gone, silent or answers nonsense: {status: done, proof: *snap7}
-  symbolic names and optimized data blocks: {status: todo, why: "they need another protocol; the OPC UA server of the controller has them"}
-  timers, counters, dates, Char, WString, S5Time, arrays: {status: todo, why: "not built"}
-  several data blocks in one request: {status: todo, why: "not built: each costs a request"}
-  TSAPs of LOGO! and S7-200, connections as OP: {status: todo, why: "not built: only rack and slot, as PG"}
+  symbolic names and optimized data blocks: {status: todo, why: "they need a different protocol; the controller's OPC UA server provides them"}
+  timers, counters, dates, Char, WString, S5Time, arrays: {status: todo, why: "not implemented"}
+  several data blocks in one request: {status: todo, why: "not implemented: each data block needs a separate request"}
+  TSAPs of LOGO! and S7-200, connections as OP: {status: todo, why: "not implemented: the gateway connects only by rack and slot, as PG"}
 
 writing:
   all listed types, with read-back: {status: done, proof: *snap7}
@@ -33,7 +33,7 @@ writing:
   a write without an answer is unknown, and not repeated: {status: done, proof: *snap7}
 
 conformance:
-  device-clock: &no-time {status: exempt, why: "a response carries no time; values always have the gateway's"}
+  device-clock: &no-time {status: exempt, why: "a response has no timestamp; values always get the gateway's time"}
   gateway-time: *no-time
   event-order: {status: exempt, why: "controllers are polled and send no events"}
-  reduced-grant: {status: exempt, why: "only the PDU size is negotiated; a smaller one costs requests, not values, and the status shows it"}
+  reduced-grant: {status: exempt, why: "only the PDU size is negotiated; a smaller PDU needs more requests but loses no values, and the status shows the size"}
