@@ -172,7 +172,7 @@ class CanWrite(Write):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.answer is not None and self.verify == "none":
-            yield Problem(("answer",), "answer without verify", "verify: readback, or no answer")
+            yield Problem(("answer",), "`answer` without `verify`", "verify: readback, or no `answer` key")
         if self.every_ns is None and "for_ns" in self.model_fields_set:
             yield Problem(("for",), "for without every", "every as well")
         if self.every_ns is not None and self.every_ns > self.for_ns:

@@ -118,7 +118,7 @@ class Variable(NamedTuple):
         is_integer = self.value_type is not ValueType.FLOAT
         is_number = isinstance(value, int) or (isinstance(value, float) and math.isfinite(value))
         if not isinstance(value, int | float) or not is_number or (is_integer and value % 1):
-            raise ValueError(f"found {value!r:.40}, expected a {'whole ' * is_integer}number")
+            raise ValueError(f"found {value!r:.40}, expected {'an integer' if is_integer else 'a number'}")
         try:
             return struct.pack(f">{self.code}", int(value) if is_integer else value)
         except (struct.error, OverflowError):

@@ -55,7 +55,7 @@ def probe_peer(peer: Peer) -> int:
         started = time.monotonic()
         status = association.send_c_echo()
         code = int(status.get("Status", 1) != 0)
-        echo(f"C-ECHO: {'no answer' if code else _ms(started)}")
+        echo(f"C-ECHO: {'failed' if code else _ms(started)}")
     for heading, kinds in (("services", SERVICES), ("images", IMAGES)):
         supported = [name for name, uid in kinds.items() if uid in accepted]
         unsupported = [name for name, uid in kinds.items() if uid not in accepted]

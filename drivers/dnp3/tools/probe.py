@@ -89,7 +89,7 @@ class ProbeSession:
             return None
         done = f"rejected: {describe_errors(response.rejection)}" if response.rejection else "done"
         indications = describe_indications(response.indications & ~response.rejection)
-        self.echo(f"< {done}{indications and f'; it says {indications}'}")
+        self.echo(f"< {done}{indications and f'; IIN: {indications}'}")
         for header in response.objects:
             self.echo(f"  {describe_objects(header)}")
         return response

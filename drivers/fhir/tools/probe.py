@@ -88,10 +88,10 @@ class Prober:
         software = _dict(statement.get("software"))
         name = " ".join(str(software[key]) for key in ("name", "version") if software.get(key))
         version = str(statement.get("fhirVersion", "?"))
-        echo(f"{self._client.base}: {name or 'a server without a name'}, FHIR {version}")
+        echo(f"{self._client.base}: {name or 'unnamed server'}, FHIR {version}")
         if not version.startswith("4.0"):
             echo("the gateway writes FHIR R4 (4.0) resources: this server may reject them")
-        rows = [("TYPE", "CAN", "SEARCH BY"), *_types(statement)]
+        rows = [("TYPE", "INTERACTIONS", "SEARCH PARAMETERS"), *_types(statement)]
         for line in table(rows):
             echo(line)
         return 0
@@ -164,7 +164,7 @@ def _print_rejection(response: HttpResponse) -> int:
 
     Its texts are included because they go to the user, not to a log.
     """
-    echo(f"the server answers {response.status_text}", err=True)
+    echo(f"the server responded with {response.status_text}", err=True)
     for issue in (read_outcome(response.body) or {}).get("issue") or ():
         text = issue.get("diagnostics") or _dict(issue.get("details")).get("text") or ""
         paths = ", ".join(map(str, issue.get("expression") or issue.get("location") or ()))

@@ -251,7 +251,7 @@ _FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = MappingProxyType(
         "scq": _action("call:", Call),
         "lsq": _action("end of", LastQualifier),
         "chs": _label("checksum"),
-        "afq": _action("taken:", AcknowledgeQualifier),
+        "afq": _action("ack:", AcknowledgeQualifier),
         "sof": lambda octet: f"SOF 0x{octet:02x}",
         "segment": lambda data: f"{len(data)} octets {_octets(data)}".rstrip(),
     }

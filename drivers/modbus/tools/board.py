@@ -108,8 +108,8 @@ class Board:
         table = Table(box=None, pad_edge=False, header_style="dim", expand=False)
         table.add_column(" unit", justify="right")
         table.add_column("device", overflow="ellipsis", no_wrap=True, min_width=12)
-        table.add_column("at", overflow="ellipsis", no_wrap=True, style="dim")
-        for name in ("reads", "writes", "refused", "silent", "faults"):
+        table.add_column("address", overflow="ellipsis", no_wrap=True, style="dim")
+        for name in ("reads", "writes", "rejected", "no reply", "faults"):
             table.add_column(name, justify="right", no_wrap=True)
         for (_link, unit), counters in list(self.units.items())[:_UNITS_SHOWN_MAX]:
             table.add_row(

@@ -28,7 +28,7 @@ async def query_page(history: PastValues, query: HistoryQuery) -> Page:
         cancel = history.query(
             query,
             done=future.set_result,
-            failed=lambda _code, reason, answer=future: answer.set_exception(HistoryError(reason)),  # type: ignore[misc]  # bound to this try
+            failed=lambda _code, reason, answer=future: answer.set_exception(HistoryError(reason)),  # type: ignore[misc]  # bound to this attempt
         )
         if cancel is None:
             await asyncio.sleep(BUSY_WAIT_S)

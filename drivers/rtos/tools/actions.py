@@ -32,7 +32,7 @@ async def info(board: Board) -> Iterable[str]:
     rows = list((await standard.read_system(board)).items())
     rows.append(("max message size", f"{await board.buffer_bytes()} bytes"))
     if not await _requires_signature(board):
-        rows.append(("open", "anyone who can reach this board can change it, including its firmware"))
+        rows.append(("warning", "anyone who can reach this board can change it, including its firmware"))
     return table(rows)
 
 
@@ -50,7 +50,9 @@ async def tasks(board: Board) -> Iterable[str]:
     firmware = Firmware("board", board, agent, SystemClock())
     await firmware.detect()
     board_tasks = await firmware.tasks()
-    lines = table([("task", "rank", "priority", "state", "stack free", "of"), *map(_task, board_tasks)])
+    lines = table(
+        [("task", "rank", "priority", "state", "stack free", "stack size"), *map(_task, board_tasks)]
+    )
     return [*lines, *filter(None, [agent.task_overflow])]
 
 
@@ -66,7 +68,7 @@ async def pools(board: Board) -> Iterable[str]:
         )
         for pool in await standard.read_pools(board)
     ]
-    return table([("pool", "free", "of", "lowest free", "each"), *rows])
+    return table([("pool", "free blocks", "total blocks", "lowest free", "block size"), *rows])
 
 
 async def statistics(board: Board, groups: Sequence[str]) -> Iterable[str]:
@@ -242,8 +244,8 @@ def _slots(image_slots: Sequence[Slot]) -> Iterable[str]:
 
 
 def _state(slot: Slot) -> str:
-    flags = [("runs", slot.is_active), ("stays", slot.is_confirmed), ("starts next", slot.is_pending)]
-    return ", ".join(label for label, is_set in flags if is_set) or "waits"
+    flags = [("active", slot.is_active), ("confirmed", slot.is_confirmed), ("pending", slot.is_pending)]
+    return ", ".join(label for label, is_set in flags if is_set) or "inactive"
 
 
 def _format_number(number: int | None) -> str:

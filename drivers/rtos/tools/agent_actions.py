@@ -23,12 +23,16 @@ async def _agent(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     watchdog = (
         f"{about.watchdog} ms, longest time between feeds {about.unfed} ms" if about.watchdog else "none"
     )
-    probation = f"rolled back if not confirmed within {about.trial / 1000:g} s" if about.trial else "kept"
+    probation = (
+        f"rolled back if not confirmed within {about.trial / 1000:g} s"
+        if about.trial
+        else "not rolled back automatically"
+    )
     started = ", ".join(filter(None, [f"{about.uptime / 1000:g} s ago", about.reset]))
     return table(
         [
             ("firmware", about.name), ("system", about.system), ("started", started),
-            ("starts", str(about.boot or "-")), ("watchdog", watchdog), ("new images", probation),
+            ("boot count", str(about.boot or "-")), ("watchdog", watchdog), ("new images", probation),
             ("buffers", f"{about.buffer} bytes each" if about.buffer else "none"),
             ("changes", "signed" if about.signed else "unsigned: open to anyone who can reach the board"),
         ]
@@ -87,7 +91,7 @@ async def _jobs(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     rows = []
     for job in jobs:
         case = worst[job.name]
-        verdict = {None: case.reason or "no deadline", True: "CAN BE LATE", False: "on time"}[
+        verdict = {None: case.reason or "no deadline", True: "MAY MISS DEADLINE", False: "on time"}[
             case.is_late(job)
         ]
         rows.append(
@@ -145,7 +149,7 @@ def _describe_event(event: BoardEvent, jobs: Sequence[str], locks: Sequence[str]
         return f"{_lookup_name(jobs, event.which)}, after {event.value / 1000:g} ms"
     if event.kind == "priority inversion":
         return f"{_lookup_name(locks, event.which)}, held by task #{event.value}"
-    return f"of #{event.value}"
+    return f"change to #{event.value} reverted"
 
 
 def _lookup_name(names: Sequence[str], number: int) -> str:

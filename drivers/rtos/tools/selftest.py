@@ -37,7 +37,7 @@ async def selftest(board: Board) -> Iterable[str]:
         "jobs": agent.jobs,
         "locks": agent.locks,
     }
-    rows, broken = [("tried", "result", "ms")], 0
+    rows, broken = [("check", "result", "ms")], 0
     for name, check in checks.items():
         started = time.monotonic()
         try:

@@ -139,17 +139,17 @@ def test_new_firmware_rolls_back_unless_confirmed(tmp_path):
         code, output = board("upload", str(new))
         assert code == 0, output
         assert board("try", "3.0.0")[0] == 0
-        assert slots() == [["0/0", "0.0.0", "runs,"], ["0/1", "3.0.0", "starts"]]
+        assert slots() == [["0/0", "0.0.0", "active,"], ["0/1", "3.0.0", "pending"]]
         board("reset")
-        until(lambda: slots()[:1] == [["0/0", "3.0.0", "runs"]], "the new firmware runs")
+        until(lambda: slots()[:1] == [["0/0", "3.0.0", "active"]], "the new firmware runs")
         board("reset")
-        until(lambda: slots()[:1] == [["0/0", "0.0.0", "runs,"]], "the old firmware is back")
+        until(lambda: slots()[:1] == [["0/0", "0.0.0", "active,"]], "the old firmware is back")
         assert board("try", "3.0.0")[0] == 0
         board("reset")
-        until(lambda: slots()[:1] == [["0/0", "3.0.0", "runs"]], "the new firmware runs again")
+        until(lambda: slots()[:1] == [["0/0", "3.0.0", "active"]], "the new firmware runs again")
         assert board("confirm")[0] == 0
         board("reset")
-        until(lambda: slots()[:1] == [["0/0", "3.0.0", "runs,"]], "it stays")
+        until(lambda: slots()[:1] == [["0/0", "3.0.0", "active,"]], "it stays")
 
 
 def sign_image(image, key):
