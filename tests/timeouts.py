@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-_CALIBRATION_STEPS: Final = 1_000_000  # additions that take _PIECE_S on the idle reference machine
+_CALIBRATION_STEPS: Final = 1_000_000  # additions that take _CALIBRATION_S on the idle reference machine
 _CALIBRATION_S: Final = 0.035
 _REMEASURE_S: Final = 5.0  # the factor is measured again after this time
 _MARGIN: Final = 3  # the load may increase while a test waits

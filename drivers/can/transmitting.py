@@ -39,7 +39,7 @@ _NOT_CONFIRMED: Final = (
 
 
 class _QueuedFrame:
-    """A queued frame. The result of `taken` is the future of the frame's confirmation."""
+    """A queued frame. The result of `accepted` is the future of the frame's confirmation."""
 
     __slots__ = ("accepted", "deadline_ns", "frame")
 

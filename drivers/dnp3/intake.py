@@ -35,7 +35,7 @@ class QualityMark(msgspec.Struct, frozen=True):
 class Intake:
     """Converts one outstation's objects.
 
-    Pass them to `take`, then read the values in order from `gathered`.
+    Pass them to `add`, then read the values in order from `gathered`.
     """
 
     def __init__(

@@ -49,7 +49,7 @@ _TYPE_MISMATCH: Final[Quality] = q.BAD | q.CONFIG_FAULT
 class Intake:
     """Decodes the values of one station's points.
 
-    Pass ASDUs to `take`; `gathered` then holds their values in order.
+    Pass ASDUs to `handle`; `gathered` then holds their values in order.
     """
 
     def __init__(

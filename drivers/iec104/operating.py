@@ -66,7 +66,7 @@ class CommandHandler:
         self._reply: Final = reply
         self._now_ns: Final = now_ns
         self._select_ns: Final = select_ns
-        self._selections: dict[ServedObject, Selection] = {}  # at most UNDER_WAY_MAX
+        self._selections: dict[ServedObject, Selection] = {}  # at most IN_PROGRESS_MAX
         self.in_progress = 0
 
     def handle(self, asdu: Asdu, served: ServedObject) -> None:

@@ -56,7 +56,7 @@ class Zone:
         """`zone` is parsed by `parse_zone`, which raises ValueError."""
         self.name: Final = zone
         self._zone: Final = parse_zone(zone)
-        # cache of at most MINUTES_KEPT_MAX entries, as is the next
+        # cache of at most MINUTES_CACHED_MAX entries, as is the next
         self._read: dict[bytes, tuple[int | None, Quality]] = {}
         self._written: dict[tuple[int, Quality], bytes] = {}
 

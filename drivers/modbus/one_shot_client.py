@@ -123,7 +123,7 @@ class OneShotClient:
         )
 
     async def request_concurrently(self, unit: int, pdus: Sequence[bytes], *, timeout_ns: int) -> list[Event]:
-        """Like `ask`, but send all PDUs before awaiting a response.
+        """Like `request`, but send all PDUs before awaiting a response.
 
         Several PDUs need transaction identifiers.
         """

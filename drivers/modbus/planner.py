@@ -118,7 +118,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_learning(self) -> bool:
-        """Whether successful reads must be reported to `accepted`. If false, the calls can be skipped."""
+        """Whether successful reads must be reported to `after_success`. If false, skip the calls."""
         return bool(self._splits or self.probes)
 
     def after_rejection(self, block: Block) -> Plan:

@@ -41,7 +41,7 @@ class Login(NamedTuple):
 
 
 class OneShotClient:
-    """A client with an open secure channel. `ask` sends one request and waits for its response."""
+    """A client with an open secure channel. `request` sends one request and waits for its response."""
 
     def __init__(
         self,

@@ -69,7 +69,7 @@ class Session(Protocol):
 Service: TypeAlias = Callable[[Any, Any, int], Structure | None]
 """A request handler: `(session, request, now_ns) -> response`.
 
-A handler that returns None must call `session.answer(request, response)` later. `now_ns` is wall-clock time,
+A handler that returns None must call `session.respond(request, response)` later. `now_ns` is wall-clock time,
 as in a DataValue. A handler raises ServiceError if the whole request fails.
 """
 

@@ -136,7 +136,7 @@ class ServerSession:
         return self.last_request_ns + (self.timeout_ns if self.is_activated else ACTIVATION_TIMEOUT_NS)
 
     def add_pending(self, request: Structure, link: Link, call: Call) -> None:
-        """Register a pending request, so that `answer` can respond to it later."""
+        """Register a pending request, so that `respond` can respond to it later."""
         self._waiting[id(request)] = _PendingRequest(request, link, call)
 
     def remove_pending(self, request: Structure) -> None:

@@ -56,7 +56,7 @@ DETECT_INTERVAL_NS: Final = (
 
 
 class Firmware:
-    """The detected capabilities of one board's firmware. Call `look` before any other method."""
+    """The detected capabilities of one board's firmware. Call `detect` before any other method."""
 
     def __init__(self, device: str, board: Board, agent: AgentClient, clock: Clock) -> None:
         self.has_agent = False

@@ -28,7 +28,7 @@ class RestoredWhen(enum.Enum):
 
     OPEN = "open"  # as soon as the peer accepts the connection
     HEARD = "heard"  # with the first bytes that come in: opening alone proves nothing
-    OWNER = "owner"  # when the owner calls `settled`, since a peer may connect but reject everything
+    OWNER = "owner"  # when the owner calls `mark_established`, since a peer may connect but reject everything
 
 
 class Reopen(enum.Enum):
@@ -185,7 +185,7 @@ class Endpoint:
         self.last_error = reason
 
     def fail(self, error: Exception) -> None:
-        """Make `keep` raise `error`.
+        """Make `keep_connected` raise `error`.
 
         For errors of the owner outside the pump's callbacks, such as in a timer.
         """

@@ -16,7 +16,7 @@ _NEVER: Final = 1 << 30
 
 
 def disable_full_collections() -> None:
-    """Disable full collections until `settle`, since a configuration that is being loaded is not garbage."""
+    """Disable full collections until `freeze`, since a configuration that is being loaded is not garbage."""
     gc.set_threshold(YOUNG_MAX, 4, _NEVER)
 
 

@@ -56,7 +56,7 @@ class V1Router:
         """Return the size limit of the request's body on the HTTP service, and whether it is an upload."""
         try:
             routes = [route for route, _ in self._matches(request.path) if request.listener in route.served]
-        except ApiError:  # `answer` reports it
+        except ApiError:  # `respond` reports it
             return 0, False
         is_upload = any(route.takes_upload and route.method == request.method for route in routes)
         return max((route.body_bytes_max for route in routes), default=0), is_upload
@@ -81,7 +81,7 @@ class V1Router:
         try:
             route, request = self._find(request)
             return cast("Upload", route.handle(request))
-        except (Exception, SystemExit) as error:  # noqa: BLE001 - as in `answer`
+        except (Exception, SystemExit) as error:  # noqa: BLE001 - as in `respond`
             return self._error(error, request)
 
     def finish_upload(self, upload: Upload, request: Request) -> Pending:

@@ -34,7 +34,7 @@ class ReadBack(msgspec.Struct, frozen=True, kw_only=True):
 class Verification:
     """The read-back of one command.
 
-    It watches from `begin` to `end`, as a device may report before it confirms.
+    It watches from `start` to `end`, as a device may report before it confirms.
     """
 
     def __init__(self, back: ReadBack) -> None:

@@ -134,7 +134,7 @@ class MemberHealth:
             self._peers.send_condition(node, Condition(audit.applied, error, removed_at))
 
     def announce(self) -> None:
-        """Send the condition with the next `look`, because the others record a run only with its first
+        """Send the condition with the next `poll`, because the others record a run only with its first
         message.
         """
         self._next_report_ns = 0

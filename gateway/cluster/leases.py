@@ -51,8 +51,8 @@ class Leases:
                 yield Revoke(number, renewals)
 
     def due(self, store: Store, now_ns: int) -> Iterator[Revoke | Put]:
-        """Yield the revocations of `ended`, or first a detach request if a lease has keys that only the site
-        agent may delete.
+        """Yield the revocations of `expired`, or first a detach request if a lease has keys that only the
+        site agent may delete.
         """
         for revoke in self.expired(store.leases(), now_ns):
             number = revoke.lease

@@ -53,7 +53,7 @@ _ReplyCallback = Callable[[Reply], None]
 
 
 class MemberFiles:
-    """A member's file contents. Keep `run` running, and call `answer` with each file request."""
+    """A member's file contents. Keep `run` running, and call `handle_request` with each file request."""
 
     def __init__(
         self,

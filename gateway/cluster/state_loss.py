@@ -61,7 +61,8 @@ def create_runs_file(filesystem: FileSystem, directory: Path, *, origin: str | N
 class StateLossCheck:
     """Detects lost state.
 
-    Call `begin` first, then `judge` for each handshake and `record_log_length` for each reported log length.
+    Call `record_run` first, then `check_peer` for each handshake and `record_log_length` for each reported
+    log length.
     """
 
     def __init__(self, filesystem: FileSystem, directory: Path) -> None:

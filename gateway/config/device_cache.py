@@ -43,7 +43,7 @@ class DeviceCache:
     def find(self, name: str, node: Mapping, template: str | None) -> DeviceSpec | None:
         """Return the previous spec if the device and its template are unchanged.
 
-        On None, the caller must call `note`.
+        On None, the caller must call `record`.
         """
         text = self._previous.devices.get(name)
         tags = node.items.get(TAGS)

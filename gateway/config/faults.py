@@ -161,7 +161,7 @@ def _positions(node: Node) -> Iterable[FilePosition]:
 def validate(
     model: type[Model], node: Node, data: Any, key_position: FilePosition
 ) -> tuple[Any, list[ErrorEntry]]:
-    """Validate `data`, which is `plain(node)` or part of it. Return the model (or None) and the errors.
+    """Validate `data`, which is `to_python(node)` or part of it. Return the model (or None) and the errors.
 
     A model is returned with errors if its fields are individually valid but inconsistent. Errors about the
     node as a whole, such as a missing key, are reported at `key_position`, the position of its key.

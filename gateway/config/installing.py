@@ -37,7 +37,7 @@ def missing_library(module: str, *, package: str, extra: str) -> tuple[str, str]
 
 
 def missing_library_message(module: str | None, among: Libraries = LIBRARIES) -> str | None:
-    """Return the result of `lacking` as one sentence, or None if the library is installed or no extra
+    """Return the result of `missing_library` as one sentence, or None if the library is installed or no extra
     provides it.
     """
     library = (module or "").partition(".")[0]

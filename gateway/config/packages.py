@@ -44,7 +44,7 @@ def load_guarded(label: str, load: Callable[[], T]) -> T:
 
 
 def load_plugin(label: str, load: Callable[[], object], expected: type[PluginT], contract: int) -> PluginT:
-    """Load a plug-in like `loaded`, and check its type and contract version."""
+    """Load a plug-in like `load_guarded`, and check its type and contract version."""
     plugin, name = load_guarded(label, load), expected.__name__
     if not isinstance(plugin, expected):
         article = "an" if name[0] in "AEIOU" else "a"

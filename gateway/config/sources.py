@@ -63,7 +63,7 @@ class Sources:
         return lazy_tree(cached, path, data)
 
     def remember(self, path: Path, root: Mapping) -> None:
-        """Cache the tree of a file that parsed without errors, for `unchanged`."""
+        """Cache the tree of a file that parsed without errors, for `cached_tree`."""
         digest = self._files[path]
         if digest is not None and (file := device_file(root, digest)) is not None:
             self.device_files[path] = file

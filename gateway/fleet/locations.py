@@ -67,7 +67,7 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def firmware(self) -> Path:
-        """The directory with one link into `unpacked` per firmware name.
+        """The directory with one link into `unpacked_dir` per firmware name.
 
         Boards use it as their `firmware: folder`.
         """

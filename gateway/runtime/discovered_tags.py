@@ -27,7 +27,7 @@ Tags = Sequence[tuple[str, dict[str, Any]]]
 
 
 class DiscoveredTagsWriter:
-    """Saves the discovered tags that drivers pass to `take`."""
+    """Saves the discovered tags that drivers pass to `submit`."""
 
     def __init__(
         self,

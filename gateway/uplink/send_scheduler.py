@@ -12,7 +12,7 @@ from gateway.core.clock import Clock
 
 
 class SendScheduler:
-    """Schedules the sending of one uplink. It does nothing until `begin` is called."""
+    """Schedules the sending of one uplink. It does nothing until `start` is called."""
 
     __slots__ = ("_endpoint", "_is_due", "_loop", "_send")
 
@@ -40,7 +40,7 @@ class SendScheduler:
         self.guard(self._endpoint.flush)
 
     def create_timer(self, clock: Clock, fire: Callable[[int], None]) -> DeadlineTimer:
-        """Create a timer whose errors end the uplink. Call it after `begin`."""
+        """Create a timer whose errors end the uplink. Call it after `start`."""
         assert self._loop is not None
         return DeadlineTimer(
             loop=self._loop, clock=clock, fire=lambda now_ns: self.guard(lambda: fire(now_ns))

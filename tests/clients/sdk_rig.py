@@ -61,7 +61,7 @@ MIB = 1 << 20
 class ResponseDropper(LocalAuthorizer):
     """Drops responses: `lose["Write"] = {1}` drops the first response to a Write.
 
-    `answers` counts the responses.
+    `responses` counts the responses.
     """
 
     def __init__(self) -> None:

@@ -32,7 +32,7 @@ NAME: Final = "plant"
 
 
 class Members:
-    """The gateways of a cluster. `begin` starts them all, and `stop` kills them all."""
+    """The gateways of a cluster. `start_all` starts them all, and `stop` kills them all."""
 
     def __init__(
         self,

@@ -3,7 +3,7 @@
     repository = SignedRepository(tmp_path / "repository")
     repository.add("maps", "meters", "1.4", {"meter.yaml": b"…"})  # or a folder
     rollout = repository.publish("maps", "meters", "1.4", to="plants", policy=Policy(watch_s=1))
-    begin_trust(trust, repository.root)
+    reset_trust(trust, repository.root)
     verify(repository.source, trust, group="plants", …)
 
 Nothing that is added is checked, so a test can publish what `gateway fleet add` would refuse.

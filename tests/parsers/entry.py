@@ -60,7 +60,7 @@ def split_chunks(data: bytes) -> list[bytes]:
 
 
 def join_chunks(parts: Iterable[bytes]) -> bytes:
-    """Build the input that `pieces` splits into `parts`."""
+    """Build the input that `split_chunks` splits into `parts`."""
     return SEPARATOR.join(parts)
 
 

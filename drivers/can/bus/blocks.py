@@ -22,7 +22,7 @@ class FrameBlocks:
     ) -> None:
         """Create the reader.
 
-        `read()` returns the available frames. `wait()` arranges for `look` to be called when more arrive.
+        `read()` returns the available frames. `wait()` arranges for `poll` to be called when more arrive.
         `gather_s` is 0 if the frames are already batched before they get here.
         """
         self._gather_s: Final = gather_s

@@ -28,7 +28,7 @@ _NAMES: Final[Mapping[ObjectKey, tuple[str, Callable[[bytes], str]]]] = {
 class IdentityQuery:
     """Reads a node's fault state and identity.
 
-    Read the object at `place` and pass the result to `answer`, until `place` is None.
+    Read the object at `next_object` and pass the result to `handle_result`, until `next_object` is None.
     """
 
     def __init__(self) -> None:
@@ -44,7 +44,7 @@ class IdentityQuery:
         return self._pending_objects[0] if self._pending_objects else None
 
     def handle_result(self, result: SdoResult) -> None:
-        """Process the result of reading the object at `place`, which may be an abort."""
+        """Process the result of reading the object at `next_object`, which may be an abort."""
         key = self._pending_objects.pop(0)
         number = int.from_bytes(result.data, "little")
         if key == ERROR_REGISTER:

@@ -80,7 +80,7 @@ class Polling:
         return min([scan.due_ns for scan in self._classes], default=None)
 
     def next_tag(self, now_ns: int) -> ObjectTag | None:
-        """Return the tag to read now, or None if nothing is due. Follow this with `taken` or `skip`."""
+        """Return the tag to read now, or None if nothing is due. Follow this with `record` or `skip`."""
         while True:
             current = self._current
             if current is None:

@@ -70,7 +70,8 @@ class Choice(msgspec.Struct):
 class _BufferedEvents:
     """Buffered events and their delivery progress.
 
-    Events before `start` are finished. Those from there to `told` are in the response that awaits a CONFIRM.
+    Events before `start` are finished. Those from there to `reported` are in the response that awaits a
+    CONFIRM.
     """
 
     __slots__ = ("event_class", "events", "number", "reported", "since_ns", "size", "start")
@@ -89,8 +90,8 @@ class EventBuffer:
 
     A full class drops its oldest event and reports the overflow.
 
-    `report` writes events into a response. `confirm` then removes exactly those events, and `forget` keeps
-    them for the next response.
+    `report` writes events into a response. `confirm` then removes exactly those events, and
+    `requeue_unconfirmed` keeps them for the next response.
 
     An owner that stores further events lists their classes in `elsewhere`, so that the master sees that
     events are pending. Its `refill` callback is called before a response is built, to `add` events that fit.

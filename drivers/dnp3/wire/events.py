@@ -103,7 +103,7 @@ class AcknowledgementDue(msgspec.Struct, frozen=True):
 
 
 class RequestReceived(msgspec.Struct, frozen=True):
-    """A request that the owner must handle by calling `answer` with this `number`, now or later.
+    """A request that the owner must handle by calling `respond` with this `number`, now or later.
 
     `wants_answer` is False for broadcasts and unacknowledged functions. For an OPERATE, `selection` is the
     number of its SELECT. For a write of the last recorded time (g50v3), `recorded_ns` is when

@@ -19,7 +19,7 @@ FILE_SIZE_MAX: Final = 16 << 20  # maximum download size in octets
 class Download:
     """Reads a file or directory listing.
 
-    Call `begin`, then pass each response to `take` until it returns None.
+    Call `start`, then pass each response to `handle_response` until it returns None.
     """
 
     def __init__(self, name: str, *, key: int = 0, size_max: int = FILE_SIZE_MAX) -> None:
@@ -79,7 +79,7 @@ class Download:
 
 
 class Upload:
-    """Writes a file. Call `begin`, then pass each response to `take` until it returns None."""
+    """Writes a file. Call `start`, then pass each response to `handle_response` until it returns None."""
 
     def __init__(
         self,
@@ -161,14 +161,14 @@ def delete(name: str, *, key: int = 0) -> Request:
 
 
 def information(name: str) -> Request:
-    """Return a request for file information. Its `answer` is an `Entry` or an error status."""
+    """Return a request for file information. Its `response_object` is an `Entry` or an error status."""
     return request(Function.GET_FILE_INFO, Entry(name))
 
 
 def authenticate(user: str, password: str) -> Request:
     """Return a request for an authentication key.
 
-    Its `answer` is `Credentials` with the key, or 0 if rejected.
+    Its `response_object` is `Credentials` with the key, or 0 if rejected.
     """
     return request(Function.AUTHENTICATE_FILE, Credentials(user, password))
 

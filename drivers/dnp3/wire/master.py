@@ -149,18 +149,18 @@ class _Pending(NamedTuple):
 
 
 class MasterSession:
-    """Master session that sends requests one at a time, in the order in which `ask` queued them.
+    """Master session that sends requests one at a time, in the order in which `submit` queued them.
 
     Each request ends with an `ResponseComplete`, `Failed` or `Sent` event. The session outlives its
     connections:
-    `connected` starts one and `lost` ends it. A `Channel` runs the session over a byte stream.
+    `on_connect` starts one and `lost` ends it. A `Channel` runs the session over a byte stream.
     """
 
     def __init__(self, settings: MasterSettings | None = None) -> None:
         self.settings: Final = settings or MasterSettings()
         self.counters: Final = Counters()
         self.indications = Indications(0)  # the outstation's latest internal indications
-        self.cleared = ~Indications(0)  # indications that were clear at least once since `settle`
+        self.cleared = ~Indications(0)  # indications that were clear at least once since `mark_handled`
         self.is_connected = False
         self._response_ns: Final = int(self.settings.response_s * NS_PER_S)
         self._acknowledge_ns: Final = int(self.settings.acknowledge_s * NS_PER_S)
@@ -190,7 +190,7 @@ class MasterSession:
         self._queue.insert(position, QueuedRequest(request, token, urgent))
 
     def capacity(self) -> int:
-        """Return how many more requests `ask` can queue now."""
+        """Return how many more requests `submit` can queue now."""
         return self.settings.requests_max - len(self._queue)
 
     def withdraw(self, token: object) -> bool:

@@ -63,7 +63,7 @@ class OutstationSession:
 
     The owner adds events to `buffer`, responds to `RequestReceived` events and sets `state`. The session
     outlives its
-    connections: `connected` starts one and `lost` ends it. A `Channel` runs the session over a byte stream.
+    connections: `on_connect` starts one and `lost` ends it. A `Channel` runs the session over a byte stream.
     The sessions of several masters may share one `Database`; each has its own events.
     """
 

@@ -155,7 +155,7 @@ def assign_class(number: int, points: Iterable[Objects]) -> Request:
 
 
 def write_deadbands(*deadbands: Objects) -> Request:
-    """Return a request that writes analog input deadbands: `objects.indexed(34, variation,
+    """Return a request that writes analog input deadbands: `objects.indexed_objects(34, variation,
     indexes, values)`.
     """
     return Request(function=Function.WRITE, objects=deadbands)

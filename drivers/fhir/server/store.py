@@ -244,7 +244,7 @@ class ResourceStore:
         """Record a pending write before it is forwarded, and return its number.
 
         `trial` is stored and rolled back first, so that any error is raised now rather than too late in
-        `settle`.
+        `finish_pending`.
         """
         with self._change():
             if trial is not None:

@@ -59,7 +59,7 @@ def directory(request: Asdu, files: Sequence[tuple[int, int, bytes]], *, room: i
 class FileSender:
     """Sends one selected file.
 
-    `take` returns the ASDUs for each call or acknowledgement until `is_done` is set.
+    `handle` returns the ASDUs for each call or acknowledgement until `is_done` is set.
     """
 
     def __init__(self, data: bytes, *, segment_size: int) -> None:

@@ -71,7 +71,7 @@ def checksum(data: bytes | bytearray) -> int:
 class FileReceiver:
     """Receives one file.
 
-    Send the ASDUs that `begin` and `take` return; once `is_done` is set, `data` is the complete file.
+    Send the ASDUs that `start` and `handle` return; once `is_done` is set, `data` is the complete file.
     """
 
     def __init__(

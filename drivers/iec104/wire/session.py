@@ -79,7 +79,7 @@ class Counters(msgspec.Struct, kw_only=True):
 class Session:
     """The protocol state for successive connections to one peer.
 
-    `connected` starts each connection and `lost` ends it.
+    `on_connect` starts each connection and `lost` ends it.
 
     ASDUs are sent in the order of `send`, exactly once per connection. Those that the peer did not
     acknowledge are returned in `Lost`, and the owner decides whether to resend them on the next connection.
@@ -299,7 +299,7 @@ class Session:
         return []
 
     def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """End the connection and reset for `connected`.
+        """End the connection and reset for `on_connect`.
 
         Return any events that preceded invalid data, followed by `Lost`.
         """

@@ -40,7 +40,7 @@ class Response(msgspec.Struct, frozen=True, gc=False):
 
 
 class ExceptionResponse(msgspec.Struct, frozen=True, gc=False):
-    """An exception response. `pdu.meaning(code)` describes the code."""
+    """An exception response. `pdu.describe_exception(code)` describes the code."""
 
     token: object
     code: int
@@ -359,7 +359,7 @@ class ClientSession:
                 remark = "" if event.__class__ is not Mismatched else "does not match the request"
                 self.frames.add(now_ns, "received", unit, pdu, request.expected.request, remark)
         if not self._pending and counters.busy_since_ns:
-            counters.busy_ns += now_ns - counters.busy_since_ns  # `rest`, inlined
+            counters.busy_ns += now_ns - counters.busy_since_ns  # `end_busy_period`, inlined
             counters.busy_since_ns = 0
         return events
 

@@ -43,8 +43,8 @@ class Indication(msgspec.Struct, frozen=True, gc=False):
 class ServerSession:
     """The server session of one connection. It handles pipelined requests and sends responses in order.
 
-    A deferred write (`Later`) is answered when `conclude` supplies its result. Later requests are answered
-    meanwhile, which the transaction identifier permits (§4.1).
+    A deferred write (`DeferredWrite`) is answered when `conclude` supplies its result. Later requests are
+    answered meanwhile, which the transaction identifier permits (§4.1).
 
     Contrary to §4.4.2.2 of the guide, exception 6 (server device busy) is never used: it invites a retry, and
     a write repeated later may no longer have the intended effect.

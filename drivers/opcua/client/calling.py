@@ -42,7 +42,7 @@ class MethodCaller:
     async def find(self, item: Item, finder: NodeFinder) -> Method:
         """Resolve a tag's method.
 
-        Raises UnknownNode, also if the configured arguments do not match the server's.
+        Raises UnknownNodeError, also if the configured arguments do not match the server's.
         """
         assert item.node is not None  # the caller has resolved the node
         assert item.call is not None  # only called for method tags

@@ -88,7 +88,7 @@ class StructureField(NamedTuple):
 
 
 def read_structure(kind: StructureType, data: bytes, convert: ToTagValue) -> dict[str, Value]:
-    """Decode a structure that fills all of `data`. Raises ValueError or another exception in `BROKEN`."""
+    """Decode a structure that fills all of `data`. Raises ValueError or another of `CODEC_ERRORS`."""
     decoded, at = _read(kind, data, 0, 0, convert)
     if at != len(data):
         raise ValueError(f"{kind.name} has {len(data)} bytes, expected {at}")

@@ -28,7 +28,7 @@ _REFRESH_MARKERS: Final = frozenset({NodeId(0, 2787), NodeId(0, 2788)})
 def event_filter(item: Item, finder: NodeFinder) -> ua.EventFilter:
     """Return a filter that selects a tag's fields from all events of its node.
 
-    Raises UnknownNode if a field's namespace does not exist on the server.
+    Raises UnknownNodeError if a field's namespace does not exist on the server.
     """
     clauses = [_clause([ua.QualifiedName(name, 0)]) for name in _STANDARD_FIELDS]
     for field in item.events:

@@ -43,7 +43,7 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
         raise ValueError(f"found {len(data)} bytes, expected a single DataValue of {at} bytes")
     if model.events:
         value, quality, reason = event_to_tag_value(model.events, data_value, parts.findings.types)
-    elif model.call is not None and data_value.value is not None:  # see `Item.note_call`
+    elif model.call is not None and data_value.value is not None:  # see `Intake.record_call`
         value, quality, reason = msgspec.json.decode(data_value.value.value), GOOD, ""
     else:
         value, quality, reason = to_tag_value(model.value_type(), data_value, parts.findings.types)

@@ -24,7 +24,7 @@ class NodeSource(Protocol):
         ...
 
     async def browse(self, node: NodeId, *, reference: int, inverse: bool = False) -> list[Any]:
-        """Return a node's references of one type as `ReferenceDescription` objects. Raises UnknownNode."""
+        """Return a node's references of one type as `ReferenceDescription`s. Raises UnknownNodeError."""
         ...
 
 

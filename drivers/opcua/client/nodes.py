@@ -34,18 +34,18 @@ class NodeFinder:
         return cls(source, data.value.value)
 
     async def find(self, address: NodeAddress, root: NodeAddress | None = None) -> NodeId:
-        """Return the NodeId for an address. A browse path starts at `root`. Raises UnknownNode."""
+        """Return the NodeId for an address. A browse path starts at `root`. Raises UnknownNodeError."""
         if address.path:
             return await self._resolve_path(address.path, root)
         namespace = address.namespace if address.uri is None else self.namespace(address.uri)
         return NodeId(namespace, address.identifier)
 
     async def find_parent(self, address: NodeAddress, root: NodeAddress | None) -> NodeId:
-        """Return the parent of the node that a browse path leads to. Raises UnknownNode."""
+        """Return the parent of the node that a browse path leads to. Raises UnknownNodeError."""
         return await self._resolve_path(address.path[:-1], root)
 
     def namespace(self, uri: str) -> int:
-        """Return the index of a namespace URI in this session. Raises UnknownNode."""
+        """Return the index of a namespace URI in this session. Raises UnknownNodeError."""
         if uri not in self.namespaces:
             raise UnknownNodeError(f"the server has no namespace {uri}")
         return self.namespaces.index(uri)

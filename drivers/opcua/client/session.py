@@ -64,7 +64,7 @@ _library_log.propagate = False
 class ServerSession:
     """A client's session with a server.
 
-    `ask` raises `ua.UaStatusCodeError` if a whole request is rejected.
+    `send` raises `ua.UaStatusCodeError` if a whole request is rejected.
     """
 
     def __init__(self, client: Client, url: str, timeout_s: float, *, is_reactivated: bool = False) -> None:
@@ -168,7 +168,7 @@ class ServerSession:
         return await self.read_number(CURRENT_TIME)
 
     async def browse(self, node: NodeId, *, reference: int, inverse: bool = False) -> list[Any]:
-        """Return a node's references of one type as `ReferenceDescription` objects. Raises UnknownNode."""
+        """Return a node's references of one type as `ReferenceDescription`s. Raises UnknownNodeError."""
         request: Any = ua.BrowseRequest()
         request.Parameters.NodesToBrowse = [_browse_description(node, reference, inverse=inverse)]
         result = await self.send_one(request)

@@ -33,7 +33,7 @@ class _SimulatedNode(msgspec.Struct):
 
 
 class SimulatedNodes:
-    """An implementation of `MachineNodes`. Add all nodes first, then call `show` to attach the points."""
+    """Implements `MachineNodes`. Add all nodes first, then call `set_points` to attach the points."""
 
     def __init__(self, addresses: Iterable[NodeAddress]) -> None:
         """Assign namespace indices for `addresses`, which must include every address that will be added."""

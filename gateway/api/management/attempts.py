@@ -63,7 +63,7 @@ class Attempts:
         return 0
 
     def record_success(self, source: AttemptSource) -> None:
-        """Undo the failure that `begin` counted. The count of a known browser is reset."""
+        """Undo the failure that `register` counted. The count of a known browser is reset."""
         for key in _keys(source):
             failures = self._failures.get(key)
             if failures is None:

@@ -71,7 +71,7 @@ class GatewayLink(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._waiting: Final[dict[int, asyncio.Future[Reply]]] = {}
         self._number = 0
-        self.glances: Final[dict[str, tuple[float, asyncio.Future[Any]]]] = {}  # see `Asked.glance`
+        self.glances: Final[dict[str, tuple[float, asyncio.Future[Any]]]] = {}  # see `PageRequest.glance`
         self._closed = asyncio.Event()
         self.connected: Final = asyncio.Event()  # set while `is_up`
         self._lost_s = -math.inf

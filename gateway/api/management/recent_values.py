@@ -28,7 +28,7 @@ class RecentValues:
         self._next_ms = 0
 
     def is_due(self, now_ms: int) -> bool:
-        """Return whether it is time to call `note`. It also is after the clock was set back."""
+        """Return whether it is time to call `record`. It also is after the clock was set back."""
         return now_ms >= self._next_ms or now_ms < self._next_ms - SAMPLE_INTERVAL_MS
 
     def record(self, now_ms: int, values: Iterable[PlainValue]) -> None:

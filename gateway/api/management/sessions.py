@@ -182,7 +182,7 @@ class Sessions:
         return msgspec.json.encode(_File(device_key=self._device_key, sessions=stored))
 
     def write(self, data: bytes) -> None:
-        """Write the output of `encoded` to disk. Blocks.
+        """Write the output of `serialize` to disk. Blocks.
 
         A failure is only logged: its sole effect is that a restart ends sessions.
         """

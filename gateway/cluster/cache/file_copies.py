@@ -17,7 +17,10 @@ from gateway.core.errors import GatewayError
 
 
 class FileCopies:
-    """The cached files. Call `begin` first. A file waiting for upload is kept until the cluster has it."""
+    """The cached files.
+
+    Call `register_existing` first. A file waiting for upload is kept until the cluster has it.
+    """
 
     def __init__(
         self,

@@ -14,7 +14,7 @@ MarkT = TypeVar("MarkT")
 class Agenda(Generic[MarkT]):
     """Builds the next `Ready`.
 
-    Add actions, call `take`, and later call `on_persisted` to learn which writes are durable.
+    Add actions, call `pop_ready`, and later call `on_persisted` to learn which writes are durable.
 
     A mark is an algorithm-specific value that is attached to a write and returned once the write is durable.
     """

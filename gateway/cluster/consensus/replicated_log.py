@@ -32,7 +32,7 @@ class RecoveredLog:
         """Replay one record. Raises `InvariantError` if it cannot follow the previous ones."""
         kind, index = record.kind, record.index
         if kind <= ENTRY_KIND_MAX:
-            # the start of the log was compacted; `settle` completes it from a snapshot
+            # the start of the log was compacted; `apply_snapshot` completes it from a snapshot
             if not self._is_begun:
                 self._start_at(index - 1, 0)
             self.view.append((record,))

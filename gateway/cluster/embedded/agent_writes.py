@@ -29,7 +29,7 @@ _NO_RESPONSE: Final = "the sites have not responded yet"
 class AgentWrite:
     """One write forwarded to the site agent.
 
-    Call `begin` once; the result callback is called exactly once.
+    Call `start` once; the result callback is called exactly once.
     """
 
     def __init__(

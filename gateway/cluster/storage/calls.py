@@ -69,7 +69,7 @@ class ProvisionalRejectionError(Failure):
 class CallAuthoriser(Protocol):
     """Authorises every call before the service sees it. All methods return immediately, without I/O.
 
-    `admit` and `judge` can raise `ProvisionalRejectionError` for a write.
+    `admit` and `authorise` can raise `ProvisionalRejectionError` for a write.
     """
 
     def admit(self, method: str, request: Any, context: Context) -> Application:

@@ -42,7 +42,7 @@ class DroppedCopies:
             await self._fetch(lambda: self._missing(first, end))
 
     async def ensure_keys(self, keys: Collection[bytes]) -> None:
-        """Wait until all of `keys` are available locally, as `need` does."""
+        """Wait until all of `keys` are available locally, as `ensure_range` does."""
 
         def missing() -> dict[bytes, str]:
             return {prefix: text for key in keys for prefix, text in self._missing(key).items()}

@@ -41,7 +41,7 @@ _CODES: Final[Mapping[Reason, grpc.StatusCode]] = MappingProxyType(
 
 
 class Failure(GatewayError):
-    """An error that ends a call. Raised by services, `Judge`s and engines."""
+    """An error that ends a call. Raised by services, `CallAuthoriser`s and engines."""
 
     def __init__(
         self,

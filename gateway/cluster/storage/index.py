@@ -45,7 +45,7 @@ _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS state (revision INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS entries (
     id INTEGER PRIMARY KEY,
-    is_old INTEGER NOT NULL,       -- a version of before
+    is_old INTEGER NOT NULL,       -- an earlier version of the key
     key BLOB NOT NULL,
     revision INTEGER NOT NULL,
     created INTEGER NOT NULL,
@@ -102,7 +102,7 @@ class EntryIndex:
 
     def __init__(self, path: Path) -> None:
         self.path: Final = path
-        self.skipped: Final[dict[bytes, str]] = {}  # store key → reason; `begin` rediscovers them
+        self.skipped: Final[dict[bytes, str]] = {}  # store key → reason; `sync` rediscovers them
         self._database = self._open()
 
     def _open(self) -> sqlite3.Connection:

@@ -29,7 +29,7 @@ class Change(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Follow(msgspec.Struct, frozen=True, array_like=True, tag=66):
-    """A long-polling request for the changes after a revision. The keys are selected as in `Look`.
+    """A long-polling request for the changes after a revision. The keys are selected as in `RangeRequest`.
 
     `begun` is the number of changes of the next revision already received, if it was too large for one
     response.

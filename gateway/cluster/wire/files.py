@@ -92,7 +92,7 @@ class GetFromOthers(msgspec.Struct, frozen=True, array_like=True, tag=69):
 class ReadChunk(msgspec.Struct, frozen=True, array_like=True, tag=70):
     """A request for up to `count` bytes of a file's content.
 
-    The reply has one `Held`, whose revision is the total size, or none if the member lacks the content.
+    The reply has one `KeyValue`, whose revision is the total size, or none if the member lacks the content.
     """
 
     digest: str

@@ -37,7 +37,7 @@ class WatchCursor:
     """A cursor over the store's revisions. Any member can serve it, because all report the same changes."""
 
     def __init__(self, first: bytes, end: bytes, *, after: int) -> None:
-        """Create the cursor. `first` and `end` select the keys as in `Look`."""
+        """Create the cursor. `first` and `end` select the keys as in `RangeRequest`."""
         self._first: Final = first
         self._end: Final = end
         self.after = after  # all changes up to this revision have been delivered

@@ -1,7 +1,8 @@
 """The state machine of all alarms, according to ISA-18.2 §10.2. No I/O: the caller passes the time.
 
-When a condition changes, the alarm is raised or cleared after its delay. For an operator action, `proposed`
-computes the new state without changing anything, so that it can be saved before `accept` applies it.
+When a condition changes, the alarm is raised or cleared after its delay. For an operator action,
+`propose_state` computes the new state without changing anything, so that it can be saved before `accept`
+applies it.
 """
 
 from __future__ import annotations
@@ -251,7 +252,7 @@ class AlarmRegister:
     # Operator actions
 
     def accept(self, state: AlarmState, now: ClockReading) -> None:
-        """Apply a state that `proposed` computed."""
+        """Apply a state that `propose_state` computed."""
         alarm = self._alarms[state.name]
         self._set(alarm, state, now)
 

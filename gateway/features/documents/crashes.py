@@ -46,7 +46,9 @@ class CrashGuard:
     def send(
         self, stored: StoredDocument, send: Callable[[], Awaitable[str | None]]
     ) -> Awaitable[str | None]:
-        """Call `send` and await it through `answer`, unless the document has killed the process too often."""
+        """Call `send` and await it through `await_response`, unless the document has killed the process too
+        often.
+        """
         if self._fatal is None or not self._fatal.is_watched(stored.position):
             return self.await_response(stored, send())
         return self._send_watched(self._fatal, stored, send)

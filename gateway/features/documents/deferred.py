@@ -9,7 +9,7 @@ from gateway.disk.writer import Notify
 
 
 class DeferredNotify:
-    """A `Notify` that buffers calls until `begin`, for an object that is opened on one thread and used on
+    """A `Notify` that buffers calls until `release`, for an object that is opened on one thread and used on
     another.
     """
 
@@ -19,7 +19,7 @@ class DeferredNotify:
         self._lock = threading.Lock()
 
     def __call__(self, call: Callable[[], None]) -> None:
-        """Schedule `call`, or buffer it if `begin` has not been called yet. Thread-safe."""
+        """Schedule `call`, or buffer it if `release` has not been called yet. Thread-safe."""
         with self._lock:
             if self._waiting is not None:
                 self._waiting.append(call)

@@ -27,7 +27,7 @@ _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 class Spool:
     """The directory of large objects.
 
-    Methods block and are thread-safe, except for `settle` and `is_pending`.
+    Methods block and are thread-safe, except for `release` and `is_pending`.
     """
 
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:

@@ -74,7 +74,7 @@ def translate_document(
 def inapplicable_maps(
     document: Document, translators: Iterable[tuple[str, DocumentTranslator]], load: Callable[[int], bytes]
 ) -> frozenset[str]:
-    """Return the names of the maps that do not apply to the document. `load` is as for `written`.
+    """Return the names of the maps that do not apply to the document. `load` is as for `translate_document`.
 
     A map that fails is not included, so that its error is reported when the document is sent.
     """

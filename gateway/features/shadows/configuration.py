@@ -98,7 +98,7 @@ class SharedConfiguration:
         self.rule, self._next_ms = rule, 0
 
     def receive(self, message: ReplicaUpdate | DesiredChange) -> None:
-        """Queue a message from the peer for the next `look`."""
+        """Queue a message from the peer for the next `poll`."""
         self._received.append(message)
 
     async def poll(self) -> bool:

@@ -83,7 +83,7 @@ class SharedFolder:
     def receive(self, message: ReplicaUpdate | DesiredChange) -> None:
         """Queue a message from the peer.
 
-        The next `look` merges it after any local edits. Raises `ShadowMessageError`.
+        The next `poll` merges it after any local edits. Raises `ShadowMessageError`.
         """
         if not isinstance(message, ReplicaUpdate):
             raise ShadowMessageError(

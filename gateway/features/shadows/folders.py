@@ -176,7 +176,7 @@ class SharedFolders:
     ) -> None:
         """Queue a message from the peer, and call `done()` once the files are written.
 
-        Raises `WrongMessage`.
+        Raises `ShadowMessageError`.
         """
         self._folders[topic].receive(message)
         self._done_callbacks.append(done)

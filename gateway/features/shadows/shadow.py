@@ -76,7 +76,7 @@ class Shadow:
     # Reported values
 
     def store_reading(self, tag: str, value: Value, quality: Quality) -> None:
-        """Store a reading. The next `tell` writes it to the replica."""
+        """Store a reading. The next `report` writes it to the replica."""
         self._readings[tag] = sanitise(value, quality)
         self._touched.add(tag)
 
@@ -123,7 +123,7 @@ class Shadow:
     def receive(self, news: ReplicaUpdate) -> None:
         """Merge an update from the peer.
 
-        If it changed paths that only gateways may set, the next `tell` corrects them.
+        If it changed paths that only gateways may set, the next `report` corrects them.
 
         Gateways that read the same device do not correct each other: each reports only its own changes.
         """

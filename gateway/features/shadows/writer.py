@@ -55,7 +55,7 @@ class _WriteAttempt(msgspec.Struct):
 class DesiredWriter:
     """Writes the desired values of all shadows.
 
-    `look` starts the due writes and reports why others are not made.
+    `write_due` starts the due writes and reports why others are not made.
     """
 
     def __init__(
@@ -70,8 +70,9 @@ class DesiredWriter:
     ) -> None:
         """Create the writer.
 
-        `read(device, tag)` returns the last value. `changed(shadow)` schedules another `look` at the shadow.
-        `leads()` returns whether this gateway is the cluster leader, for tags that only the leader writes.
+        `read(device, tag)` returns the last value. `changed(shadow)` schedules another `write_due` for the
+        shadow. `leads()` returns whether this gateway is the cluster leader, for tags that only the leader
+        writes.
         """
         self._leads: Final = leads
         self._commands: Final = commands

@@ -35,7 +35,7 @@ class GatewayWatch:
         self._uplinks: tuple[Uplink, ...] = ()
         self._last_sample: tuple[int, int] | None = None  # time and total uplink bytes at the last sample
         self._seat = ClusterSeat()
-        self.condition: Condition | None = None  # as of the last `look`
+        self.condition: Condition | None = None  # as of the last `poll`
 
     @property
     def seat(self) -> ClusterSeat | None:

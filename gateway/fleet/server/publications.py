@@ -18,7 +18,7 @@ RECORDS: Final = "publications/"
 
 
 class Publications:
-    """Watches the repository folder for new publications. Call `look` every second."""
+    """Watches the repository folder for new publications. Call `poll` every second."""
 
     def __init__(self, folder: Path, store: RecordStore) -> None:
         self._folder: Final = folder

@@ -88,7 +88,7 @@ class PointQueues:
         return rejection(reason, RefusalCause.CROWDED)
 
     def enter(self, command: Command, queue: Queue, *, is_carried: bool = False) -> QueueEntry:
-        """Enqueue a command that has passed `objection`. The caller must always call `leave` afterwards."""
+        """Enqueue a command that has passed `check`. The caller must always call `leave` afterwards."""
         entries = self._by_target.setdefault(command.target, [])
         if queue is Queue.LATEST:
             reason = f"superseded by the newer command {command.id} before it was sent"

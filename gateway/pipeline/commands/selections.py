@@ -129,7 +129,7 @@ class Selections:
         return msgspec.structs.replace(result, id=command.id)
 
     def consume(self, command: Command) -> OpenSelection | None:
-        """Consume and return the selection that `command` names, or None. It must have passed `objection`."""
+        """Consume and return the selection that `command` names, or None. It must have passed `check`."""
         if not command.selection:
             return None
         selected = self._by_target[command.target]

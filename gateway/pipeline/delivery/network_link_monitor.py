@@ -33,7 +33,7 @@ class HistoryInterval(msgspec.Struct, frozen=True):
 
 
 class NetworkLinkMonitor:
-    """Monitors the network link of one uplink. `look` is called every second."""
+    """Monitors the network link of one uplink. `update` is called every second."""
 
     def __init__(self, clock: Clock) -> None:
         self.state = NetworkLinkState.OFFLINE

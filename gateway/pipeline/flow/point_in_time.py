@@ -45,7 +45,7 @@ class PointInTimeView:
         return view.values[column], quality, native
 
     def as_batch(self, layout: Layout) -> Batch:
-        """Return all values of a layout as one batch, with the same qualities that `of` returns."""
+        """Return all values of a layout as one batch, with the same qualities that `read_point` returns."""
         view = self._views[layout]
         quality, limit_ns = view.quality, self._stale_ns.get(layout, 0)
         if limit_ns:

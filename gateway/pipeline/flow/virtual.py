@@ -186,8 +186,8 @@ class VirtualTags:
     def force(self, values: Mapping[str, tuple[Value, Quality]]) -> None:
         """Set the operator overrides of calculated tags, by device/tag. Dependent tags use these values.
 
-        Batches still carry the calculated values; the caller substitutes the overrides. `follow` yields the
-        resulting changes.
+        Batches still carry the calculated values; the caller substitutes the overrides. `propagate_overrides`
+        yields the resulting changes.
         """
         true, self._forced, self._calculated = self._calculated, {}, {}
         for tag in self._tags:

@@ -52,7 +52,7 @@ class LaneAggregation:
     ) -> None:
         """Initialise the pass.
 
-        `upto_ns` is the end of the last page and `names` are all requested points. See `Question` for the
+        `upto_ns` is the end of the last page and `names` are all requested points. See `HistoryQuery` for the
         other arguments.
         """
         self._lane = lane

@@ -32,7 +32,7 @@ class Boot(msgspec.Struct, array_like=True, frozen=True):
 class Boots:
     """The known boots.
 
-    `merge`, `begin` and `anchor` must run on the owner's thread; `date` is thread-safe.
+    `merge`, `start_epoch` and `anchor` must run on the owner's thread; `correct_time` is thread-safe.
     """
 
     def __init__(self) -> None:

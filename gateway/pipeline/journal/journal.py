@@ -406,7 +406,7 @@ class Journal:
                 lane.log.writer.flush()
 
     def ping(self) -> None:
-        """Ping every writer thread. `silent` returns those that have not responded yet."""
+        """Ping every writer thread. `unresponsive_lanes` returns those that have not responded yet."""
         for lane in self._each_lane:
             lane.log.writer.request_liveness_check()
 

@@ -51,7 +51,7 @@ StreamBatch: TypeAlias = tuple[Batch, str]
 class Lane:
     """The log and cursors of one priority.
 
-    Call `open`, then `begin`, before any other method. Use it only on the owner's thread, except for
+    Call `open`, then `start_epoch`, before any other method. Use it only on the owner's thread, except for
     `log.segments`.
     """
 
@@ -619,7 +619,7 @@ class Lane:
         )
 
     def delete_delivered(self, count: int) -> None:
-        """Delete the oldest `count` segments of those that `passed` returns."""
+        """Delete the oldest `count` segments of those that `delivered_segments` returns."""
         for _ in range(count):
             oldest, following = self.log.segments()[:2]
             self.segment_indexes.drop(oldest)

@@ -24,7 +24,7 @@ DECODED_MAX: Final = 512  # cached footers; others are decoded on demand
 class LaneIndex:
     """The segment indexes of one lane.
 
-    Call `builder`, `visit` and `seal` on the owner's thread only. `of` is thread-safe.
+    Call `builder`, `visit` and `seal` on the owner's thread only. `for_segment` is thread-safe.
     """
 
     def __init__(self) -> None:

@@ -43,8 +43,8 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 class LaneInventory:
     """The persistent list of a lane's segments, used to detect missing files.
 
-    Only `read`, `missing`, `begin` and `close` do blocking I/O. Returned callables are tasks for the writer
-    thread.
+    Only `read`, `missing`, `start_run` and `close` do blocking I/O. Returned callables are tasks for the
+    writer thread.
     """
 
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:

@@ -73,7 +73,7 @@ class _ColumnState:
 
 
 class Thinner:
-    """Runs one thinning job in two passes over the same entries: `look`, then `thin`."""
+    """Runs one thinning job in two passes over the same entries: `scan`, then `thin`."""
 
     def __init__(self, task: ThinningTask) -> None:
         self._task = task

@@ -62,7 +62,7 @@ class CompiledField:
     def read(self, part: Any, scope: Scope, texts: dict[str, str]) -> Leaf | Absent:
         """Return the field's value in a document part. Raises ValueError.
 
-        `scope` holds the fields declared before this one. `texts` is the cache used by `holds`.
+        `scope` holds the fields declared before this one. `texts` is the cache used by `meets_conditions`.
         """
         spec = self.spec
         if not meets_conditions(self._when, part, texts):

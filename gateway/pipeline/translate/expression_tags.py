@@ -56,7 +56,7 @@ class Calculation(msgspec.Struct, frozen=True):
     """A compiled expression over tags. Its `call` takes the values of `names`, then those of `inputs`."""
 
     expression: Expression
-    names: tuple[str, ...]  # subset of OWN_NAMES
+    names: tuple[str, ...]  # subset of SPECIAL_NAMES
     inputs: tuple[Input, ...]
 
 

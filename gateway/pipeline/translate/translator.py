@@ -118,7 +118,7 @@ def compile_map(translation: TranslationMap, layouts: Iterable[Layout] = ()) -> 
 def _name_clashes(rule: RuleSpec | None, layouts: Iterable[Layout]) -> list[Problem]:
     """Return the name conflicts between tags in different scans of a device.
 
-    `renamed` checks only one scan.
+    `apply_renames` checks only one scan.
     """
     if rule is None or not rule.rename:
         return []

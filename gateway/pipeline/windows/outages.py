@@ -104,7 +104,7 @@ class Outages:
                 self.unsplit.append((at_ns, column))
 
     def add_stored_event(self, column: int, event: Event) -> bool:
-        """Keep a stored event for `finished`. Return false if it does not belong to the latest outage."""
+        """Keep a stored event for `pop_finished`. Return false if it does not belong to the latest outage."""
         if column not in self._latest and self.first_scan_ns is not None:
             self._latest[column] = Outage(LONG_AGO_NS, LONG_AGO_NS, self.first_scan_ns)
         outage = self._latest.get(column)

@@ -120,7 +120,7 @@ class RunningTags:
 
     @property
     def can_fold_packed(self) -> bool:
-        """Whether `follow` can be used: the tags are packed and all have the same source."""
+        """Whether `fold_packed` can be used: the tags are packed and all have the same source."""
         return self._unpacked_tags is None and self._has_one_source
 
     def fold_packed(

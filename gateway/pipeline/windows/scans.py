@@ -55,7 +55,7 @@ class Source:
         self._rows: list[Row] = []
         self._numeric_scans: Final = NumericScans(layout)  # scans that are newer than `_rows`
         self._scans_per_fold = SMALL_SCANS_PER_FOLD if self._numeric_scans.are_small else SCANS_PER_FOLD
-        # batches since the last bulk aggregation; `settle` does not reset it
+        # batches since the last bulk aggregation; `aggregate_until` does not reset it
         self._batches_since_fold = number * 7 % self._scans_per_fold
         self._groups: Final[list[tuple[RunningTags, int]]] = []
         self._used: frozenset[int] = frozenset()  # columns that window tags use

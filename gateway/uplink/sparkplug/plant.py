@@ -30,7 +30,7 @@ class Plant(Protocol):
         ...
 
     def position(self) -> Position:
-        """Return the journal position up to which `known` reflects all records."""
+        """Return the journal position up to which `current_values` reflects all records."""
         ...
 
     def is_unreachable(self, device: str) -> bool:
@@ -104,7 +104,7 @@ class GatewayPlant:
         ]
 
     def position(self) -> Position:
-        """Return the journal position up to which `known` reflects all records."""
+        """Return the journal position up to which `current_values` reflects all records."""
         return self._ports.position()
 
     def is_unreachable(self, device: str) -> bool:

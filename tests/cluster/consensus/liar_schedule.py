@@ -41,7 +41,7 @@ RECOVERY_ROUNDS: Final = 300
 
 
 class LiarSchedule(PbftGroup):
-    """One random schedule. `run` raises `Broken` if an invariant is violated."""
+    """One random schedule. `run` raises `InvariantViolationError` if an invariant is violated."""
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)

@@ -204,7 +204,7 @@ class SimulatedMember:
 
 
 class RandomSchedule:
-    """One random schedule. `run` raises `Broken` if an invariant is violated."""
+    """One random schedule. `run` raises `InvariantViolationError` if an invariant is violated."""
 
     def __init__(self, seed: int, algorithm: str, *, members: int = 3) -> None:
         self.chance = random.Random(seed)

@@ -442,7 +442,10 @@ class Stage:
 
 
 def run(script: str, name: str) -> str:
-    """Run a script and return it with each command's output below it. Raises `Broken` on a violation."""
+    """Run a script and return it with each command's output below it.
+
+    Raises `InvariantViolationError` on a violation.
+    """
     stage = Stage(name)
     commands: dict[str, Callable[..., Iterator[str]]] = {
         "members": stage.start_members,

@@ -73,7 +73,7 @@ class Value(msgspec.Struct):
 
 
 class ControlCentre:
-    """A simulated master. `told` lists all received values in order."""
+    """A simulated master. `received_values` lists all received values in order."""
 
     def __init__(
         self,

@@ -37,7 +37,7 @@ ALL = frozenset(FUNCTIONS.values()) - {Function.CONFIRM, Function.READ}
 class Outstation:
     """The gateway's outstation session with a `Plant`.
 
-    It executes every request; `judge` sets the status of controls.
+    It executes every request; `control_status` sets the status of controls.
     """
 
     def __init__(self, **settings: object) -> None:

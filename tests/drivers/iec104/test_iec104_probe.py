@@ -102,7 +102,7 @@ async def probe(port: int, *arguments: str) -> tuple[int | None, str]:
 
 
 def test_a_file_is_fetched(tmp_path: Path) -> None:
-    """Use our own station, since no third-party one serves files. `Fetch` is tested against a trace."""
+    """Use our own station, as no third-party one serves files. `FileReceiver` is tested against a trace."""
     data = bytes(range(256)) * 2
 
     def respond(asdu: Asdu) -> list[Asdu]:

@@ -176,7 +176,7 @@ class Subscriber(ConnectedClient):
     ) -> None:
         """Create the subscription.
 
-        If `is_begun` is false, no Publish request is sent until `begin` is called.
+        If `is_begun` is false, no Publish request is sent until `start` is called.
         """
         super().__init__(port, space, certificate)
         self.count = 0

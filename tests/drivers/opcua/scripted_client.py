@@ -62,7 +62,7 @@ def der(certificate: x509.Certificate) -> bytes:
 
 
 class ScriptedClient:
-    """A client whose methods return the bytes to send. `take` decodes the bytes from the server."""
+    """A client whose methods return the bytes to send. `receive` decodes the bytes from the server."""
 
     def __init__(
         self,

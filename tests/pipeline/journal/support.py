@@ -43,7 +43,7 @@ class ManualClock:
 
 
 class Bench:
-    """One run of a journal. `again` starts the next run on the same disk."""
+    """One run of a journal. `reopen` starts the next run on the same disk."""
 
     def __init__(
         self,

@@ -49,7 +49,7 @@ def test_spans_are_stored_published_as_events_and_restored_after_a_restart(tmp_p
 
 
 class JournalHistory:
-    """A history service with the gateway's `ask` interface, backed by an in-memory journal."""
+    """A history service with the gateway's `query` interface, backed by an in-memory journal."""
 
     def __init__(self, past: HistoryModel, devices_max: int = 100) -> None:
         self.past, self.devices_max = past, devices_max

@@ -30,7 +30,7 @@ class RequestError(Exception):
 class Server(ABC):
     """A FHIR server with hooks for concurrent writes and lost responses.
 
-    Pass `answer` to `fhir_servers.serving`.
+    Pass `respond` to `fhir_servers.serving`.
     """
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ class Server(ABC):
 
     @abstractmethod
     def read(self) -> dict[str, Resource]:
-        """Return the resources written since `begin`, by Type/id."""
+        """Return the resources written since `start_history`, by Type/id."""
 
     @abstractmethod
     def start_history(self) -> None:

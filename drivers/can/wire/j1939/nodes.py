@@ -63,7 +63,7 @@ class NodeTable:
         return False
 
     def is_watched(self, source: int) -> bool:
-        """Return whether `heard` must be called for each frame from this address."""
+        """Return whether `record_frame` must be called for each frame from this address."""
         return source in self._vacated or any(source in addresses for addresses in self._duplicates.values())
 
     def on_deadline(self, now_ns: int) -> bool:

@@ -27,7 +27,7 @@ class Authenticator:
             self._agenda.send(node, sealed)
 
     def send_when_durable(self, message: Message, *to: NodeId) -> None:
-        """Like `say`, but send once all earlier writes are durable.
+        """Like `send`, but send once all earlier writes are durable.
 
         Use it for messages that must never be contradicted.
         """

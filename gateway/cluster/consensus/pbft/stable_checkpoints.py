@@ -79,7 +79,7 @@ class StableCheckpoints:
     def send_snapshot(self, member: NodeId, after: int) -> None:
         """Send a snapshot to a member that has fallen behind the logs.
 
-        `tell` has already sent it the proof.
+        `send_missing_proofs` has already sent it the proof.
         """
         if self.snapshot_index > after and member not in self._sending:
             self._sending.add(member)

@@ -134,7 +134,7 @@ class EtcdClient:
         return await self._retry(attempt)
 
     async def request_stream(self, method: Method[Q, A], request: Q) -> A:
-        """Like `ask`, but for a streaming method: send one request and return the first response."""
+        """Like `request`, but for a streaming method: send one request and return the first response."""
 
         async def attempt(channel: grpc.aio.Channel) -> A:
             call = self._stream(channel, method, timeout_s=ATTEMPT_TIMEOUT_S)

@@ -41,7 +41,7 @@ class Layout:
     def key_at(self, etcd_key: bytes) -> bytes | None:
         """Return the key that is stored under an etcd key, or None if it is not a data key.
 
-        The inverse of `of`.
+        The inverse of `etcd_key`.
         """
         return etcd_key[len(self._keys) :] if etcd_key.startswith(self._keys) else None
 

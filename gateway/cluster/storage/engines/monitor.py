@@ -16,7 +16,7 @@ MONITOR_S: Final = 5.0
 
 
 async def monitor_writes(health: HealthService) -> None:
-    """Keep `health.trouble` current and log its changes, until cancelled.
+    """Keep `health.write_error` current and log its changes, until cancelled.
 
     An open watch proves nothing about other calls: etcd checks permissions only when a watch is created, and
     a full store still reports changes.

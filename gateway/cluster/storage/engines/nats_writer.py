@@ -29,7 +29,7 @@ NO_IDENTITY: Final = WriteIdentity(0, 0)
 class LogWriter:
     """The writer of the log.
 
-    Start `run`, and call `answer` with the outcome of each request that is read from the log.
+    Start `run`, and call `complete` with the outcome of each request that is read from the log.
     """
 
     def __init__(self, link: NatsLink, log: JetStream, subject: str) -> None:

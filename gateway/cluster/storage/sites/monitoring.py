@@ -22,7 +22,7 @@ P = TypeVar("P")
 def monitoring_parts(
     parts: Sequence[Part], section: SitesSection, lines: SiteLines, copy: StoreCopy, content: ContentCheck
 ) -> tuple[LagWatch, Verifier]:
-    """Return the parts that observe the result of `parts_of`."""
+    """Return the parts that observe the result of `build_parts`."""
     stream, rules = find_part(parts, Changes).stream, SharedRules(section.rules)
     watch = LagWatch(lines, section, backlogs=stream.backlogs, delivery=find_part(parts, Policies))
     inventory = Inventory(lines, copy, rules, content=content, stream=stream, status=watch.status)

@@ -18,7 +18,7 @@ _log = logging.getLogger("gateway.sites")
 
 
 class UnusedCopies:
-    """Tracks the use of evictable copies. Call `note` for each use and `end_hour` hourly."""
+    """Tracks the use of evictable copies. Call `record_use` for each use and `end_hour` hourly."""
 
     def __init__(self, store: AgentStore, rules: Sequence[SiteRule], own_site: str) -> None:
         self._store: Final = store

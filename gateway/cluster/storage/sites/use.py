@@ -102,7 +102,7 @@ class UseCounter:
 
 
 class UseSums:
-    """Sums the usage that all members have counted since the last call of `take`."""
+    """Sums the usage that all members have counted since the last call of `pop_totals`."""
 
     def __init__(self, copy: StoreCopy) -> None:
         self._copy: Final = copy

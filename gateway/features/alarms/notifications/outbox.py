@@ -149,7 +149,10 @@ class Outbox:
         return [entry for queue in first for entry in queue][: self._entries_max]
 
     def pop_batch(self, fits: Callable[[Sequence[NotificationEntry]], bool]) -> tuple[NotificationEntry, ...]:
-        """Dequeue at least one entry for the next message. Then call `delivered`, `failed` or `refused`."""
+        """Dequeue at least one entry for the next message.
+
+        Then call `record_delivery`, `record_failure` or `rejected`.
+        """
         selected: list[NotificationEntry] = []
         for entry in self._candidates():
             if selected and not fits([*selected, entry]):

@@ -1,4 +1,4 @@
-"""Decodes MQTT 5.0 and 3.1.1 control packets (§3 of both). Raises only `Violation`."""
+"""Decodes MQTT 5.0 and 3.1.1 control packets (§3 of both). Raises only `MqttProtocolError`."""
 
 from __future__ import annotations
 

@@ -34,7 +34,10 @@ def connect_bytes(settings: Settings, *, client_id: str, clean_start: bool) -> b
 
 
 def parse_rejection(packet: Connack, version: Version) -> ConnectRejected | None:
-    """Return a `ConnectRejected` event if CONNACK reports a failure, otherwise None. Raises `Violation`."""
+    """Return a `ConnectRejected` event if CONNACK reports a failure, otherwise None.
+
+    Raises `MqttProtocolError`.
+    """
     reason = packet.reason
     if version is Version.V311:
         if reason not in CONNECT_RETURN_CODES:

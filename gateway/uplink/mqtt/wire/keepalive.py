@@ -51,7 +51,7 @@ class KeepAlive:
         self._moved_ns = now_ns
 
     def on_ping_queued(self, now_ns: int, token: object = None) -> None:
-        """Record a queued PINGREQ. `answered` returns `token` when the response arrives."""
+        """Record a queued PINGREQ. `on_ping_response` returns `token` when the response arrives."""
         self._sent_ns = now_ns
         self._pings.append((now_ns, token))
 

@@ -98,7 +98,7 @@ class Outgoing:
         self.unsent: Final[list[object]] = []  # tokens of QoS 0 publishes still in the output buffer
         self.waiting: Final[deque[int]] = deque()  # identifiers of publishes waiting for retransmission
         self.refusals: deque[Entry] = deque(maxlen=0)  # see `ClientSession.record_rejections`
-        self.late = 0  # late acknowledgements of publishes that `doubt` replaced
+        self.late = 0  # late acknowledgements of publishes that `queue_retransmission` replaced
         self._order: Final = count()
         # by topic: a publish acknowledged before an older one
         self._overtaking: Final[dict[bytes, Entry]] = {}
@@ -316,7 +316,10 @@ class Outgoing:
         self._repeat_newest({entry[2]: entry[5] for _, entry in to_resend})
 
     def temporary_rejections(self) -> dict[int, int]:
-        """Return the reason codes of temporarily rejected publishes. They stay in flight until `doubt`."""
+        """Return the reason codes of temporarily rejected publishes.
+
+        They stay in flight until `queue_retransmission`.
+        """
         return dict(self._temporary_rejections)
 
     def has_acknowledged_later(self, topic: bytes) -> bool:

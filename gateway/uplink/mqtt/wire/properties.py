@@ -174,7 +174,7 @@ def decode(reader: Reader, carrier: Carrier) -> Properties:
 
 
 def decode_block(block: bytes, carrier: Carrier) -> Properties:
-    """Decode properties that have no Property Length prefix. Raises `Violation`."""
+    """Decode properties that have no Property Length prefix. Raises `MqttProtocolError`."""
     inner = Reader(block, where=f"{carrier.name} properties")
     decoded: dict[str, Any] = {}
     while inner.remaining():

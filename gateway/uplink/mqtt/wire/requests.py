@@ -82,7 +82,10 @@ class Requests:
         return request
 
     def handle_response(self, packet: Suback | Unsuback) -> Subscribed | Unsubscribed:
-        """Handle SUBACK or UNSUBACK and return the event. Raises `Violation` if it matches no request."""
+        """Handle SUBACK or UNSUBACK and return the event.
+
+        Raises `MqttProtocolError` if it matches no request.
+        """
         packet_name = "SUBACK" if isinstance(packet, Suback) else "UNSUBACK"
         request = self._open.get(packet.packet_id)
         if request is None or request.answer != packet_name:

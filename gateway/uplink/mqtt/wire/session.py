@@ -155,7 +155,7 @@ class ClientSession:
 
     @property
     def waiting(self) -> int:
-        """The number of publishes waiting for retransmission, after a reconnect or `doubt`."""
+        """The number of publishes waiting for retransmission, after a reconnect or `queue_retransmission`."""
         return len(self._outgoing.waiting)
 
     @property
@@ -292,7 +292,9 @@ class ClientSession:
         self._outgoing.queue_retransmission(packet_ids)
 
     def temporary_rejections(self) -> dict[int, int]:
-        """Return the reason codes of temporarily rejected publishes that `doubt` has not yet requeued."""
+        """Return the reason codes of temporarily rejected publishes that `queue_retransmission` has not yet
+        requeued.
+        """
         return self._outgoing.temporary_rejections()
 
     def has_acknowledged_later(self, topic: bytes) -> bool:

@@ -59,11 +59,10 @@ Event: TypeAlias = HostOffline | Ignored | MetricCommand | RejectedMetric
 class EdgeNode:
     """An edge node that spans successive connections.
 
-    For each connection, call `begin`, send CONNECT with the will it returns, subscribe to `subscriptions`,
-    and call `on_subscribed` on the response. Whenever `births_due` is true, publish `births` first. Publish
-    data
-    only while `is_alive`. Every returned message has a sequence number: publish it in order, or drop the
-    connection.
+    For each connection, call `start_session`, send CONNECT with the will it returns, subscribe to
+    `subscriptions`, and call `on_subscribed` on the response. Whenever `births_due` is true, publish `births`
+    first. Publish data only while `is_alive`. Every returned message has a sequence number: publish it in
+    order, or drop the connection.
     """
 
     def __init__(

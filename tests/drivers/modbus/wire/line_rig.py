@@ -25,7 +25,7 @@ GOOD = bytes((3, 4)) + DATA
 class Line:
     """A client session with a virtual clock.
 
-    `say` delivers bytes from the slave, and `wait` advances time.
+    `feed_bytes` delivers bytes from the slave, and `wait` advances time.
     """
 
     def __init__(self, mode: Mode = Mode.RTU, *, timing: Timing | None = None, **more: Any) -> None:

@@ -43,7 +43,7 @@ class Recording:
         self.site.server.bind(self.site.image.snapshot)
 
     def record(self, batch):
-        """Store `batch` in the journal, as `ServerEventLog.note` does."""
+        """Store `batch` in the journal, as `ServerEventLog.record` does."""
         self.bench.seq += 1
         batch.epoch, batch.seq = self.bench.journal.epoch, self.bench.seq
         self.bench.journal.append(batch, lane=N, stream="history")

@@ -42,7 +42,7 @@ def test_mail_shows_the_alarm_its_source_and_its_times() -> None:
         "  pump",
         "  since 2026-05-01 09:10:51+02:00",
         "",
-        "HIGH  over: Feed tank above 90 %",
+        "HIGH  Cleared: Feed tank above 90 %",
         "  tank/level = 91 %, limit 90",
         "  since 2026-05-01 09:10:51+02:00",
         "  until 2026-05-01 09:12:00+02:00",
@@ -55,7 +55,7 @@ def test_mail_shows_the_alarm_its_source_and_its_times() -> None:
 
 
 class Mailbox:
-    """An SMTP handler that accepts mails, or replies with `refuses` if that is set."""
+    """An SMTP handler that accepts mails, or replies with `rejection` if that is set."""
 
     def __init__(self) -> None:
         self.mails: list[Any] = []

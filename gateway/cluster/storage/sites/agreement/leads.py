@@ -364,7 +364,10 @@ class Leads:
             self._until_ns[rule.match] = requested_ns + int(LEASE_S * (1 - DRIFT) * 1e9)
 
     async def transfer(self, rule: SiteRule, site: str) -> RuleLeader:
-        """Transfer the leadership to a site that has caught up. Call `stop` first. Raises `GatewayError`."""
+        """Transfer the leadership to a site that has caught up.
+
+        Call `pause_writes` first. Raises `GatewayError`.
+        """
         lead = RuleLeader(self.for_rule(rule).epoch + 1, site)
         if rule.take_over == "automatic":
             self._end_lease(rule)  # without a response, the leader is unknown
@@ -390,7 +393,7 @@ class Leads:
         await self.store_guard(rule)
 
     async def resume_writes(self, rule: SiteRule) -> None:
-        """Accept writes again after `stop`."""
+        """Accept writes again after `pause_writes`."""
         self._successors.pop(rule.match, None)
         await retry_until_response(self._store.copy, lambda: self.store_guard(rule))
 

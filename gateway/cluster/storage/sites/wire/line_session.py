@@ -77,7 +77,7 @@ _HEARTBEAT: Final = msgspec.msgpack.Decoder(Beat)
 class LineSession:
     """A `Session` between two sites.
 
-    Both ends are symmetric, except that the connecting end calls `greet` first.
+    Both ends are symmetric, except that the connecting end calls `send_hello` first.
     """
 
     def __init__(self) -> None:
