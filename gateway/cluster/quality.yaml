@@ -1,7 +1,8 @@
-# What a gateway can do as a member of a cluster, and what proves it. done: proven by the tests named; todo: missing,
-# or not confirmed; exempt: left out on purpose, with the reason. The algorithms have sheets of their own in gateway/cluster/consensus.
-protocol: replicated key-value store of 1 to 7 gateways; Raft after Ongaro and Ousterhout, extended version
-stack: {status: done, how: "own cores, log, store and transport, see docs/development/cluster.md"}
+# Features of a gateway as a cluster member, and the tests that prove them.
+# done: proven by the listed tests; todo: missing or unverified; exempt: deliberately omitted, for the reason given.
+# The consensus algorithms have their own sheets in gateway/cluster/consensus.
+protocol: replicated key-value store of 1 to 7 gateways; Raft as described by Ongaro and Ousterhout, extended version
+stack: {status: done, how: "custom cores, log, store and transport, see docs/development/cluster.md"}
 
 store:
   put, delete, compare, transactions, ranges, leases, sessions: {status: done, proof: [tests/cluster/test_store.py]}
@@ -9,28 +10,28 @@ store:
   clients watch keys, and get every revision once and in order even if their member is killed: {status: done, proof: [tests/cluster/test_watching.py, tests/cluster/test_watch_client.py, tests/cluster/test_watching_members.py]}
   "`gateway cluster watch`": {status: done, proof: [tests/cluster/test_watch_command.py]}
   keys that are deleted with their client (leases): {status: done, proof: [tests/cluster/test_lease.py]}
-  changes older than those in memory: {status: todo, why: "refused with the oldest revision available; the log is not searched"}
-  a limit for the whole store: {status: todo, why: "the size of keys and values is limited, their number is not; all of them are in memory"}
+  changes older than those in memory: {status: todo, why: "the watch is rejected with an error that gives the oldest available revision; the log is not searched"}
+  a limit for the whole store: {status: todo, why: "the size of each key and value is limited, but not the number of keys; all keys are held in memory"}
 
 files beside the store:
   the whole old or the whole new one on every member, with one killed in the middle; a few MB of memory: {status: done, proof: &files [tests/cluster/test_files.py]}
   a gateway outside, over a line that is cut in the middle: {status: done, proof: *files}
   damaged, unfinished and too large ones leave nothing: {status: done, proof: [tests/cluster/test_contents.py, tests/cluster/test_cluster_files.py]}
   one that is damaged on disk is never served, and is replaced: {status: done, proof: [tests/cluster/test_damaged_files.py]}
-  damage is found in files that nobody reads: {status: todo, why: "a member checks its copy only when it is read; there is no periodic scan as for objects"}
-  with pbft: {status: exempt, why: "members that do not trust each other keep no files"}
+  damage is found in files that nobody reads: {status: todo, why: "a member verifies its copy of a file only when the file is read; unlike objects, files are not scanned periodically"}
+  with pbft: {status: exempt, why: "members that do not trust each other do not store files"}
 
 log:
   after a restart it has everything that was acknowledged, or says what it lost: {status: done, proof: [tests/cluster/test_member_log.py, tests/cluster/consensus/test_log_model.py, tests/simulation/test_power_cuts.py]}
-  all mutants of the code were tried: {status: todo, why: "a part was; none that survived is left unjudged, see docs/development/testing.md"}
+  all mutants of the code were tried: {status: todo, why: "only some mutants were run; every surviving mutant was reviewed, see docs/development/testing.md"}
 
 real processes:
   three members that are killed, suspended, cut off, deaf or slow; histories are checked for consistency: {status: done, proof: &real [tests/cluster/test_cluster_processes.py]}
   five members in networks of their own, two cut off, packets lost: {status: done, proof: *real}
   disk full under the leader: {status: done, proof: *real}
-  disk errors (EIO) of a real member: {status: todo, why: "only simulated"}
-  members on different machines: {status: todo, why: "one machine, with network namespaces"}
-  faults for days: {status: todo, why: "script/torture cluster ran for minutes"}
+  disk errors (EIO) of a real member: {status: todo, why: "tested only in simulation"}
+  members on different machines: {status: todo, why: "tested on one machine, with network namespaces"}
+  faults for days: {status: todo, why: "script/torture cluster has run only for minutes"}
   join by SIGHUP, remove, transfer; a leader that stops hands over: {status: done, proof: [tests/cluster/test_membership_changes.py]}
   snapshot to a file, and a new cluster from it: {status: done, proof: [tests/cluster/test_other_algorithms.py]}
 
@@ -38,10 +39,10 @@ refused, and nothing changed:
   wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/test_rejections.py]}
   replayed and oversized frames, invalid data, damaged and older snapshots: {status: done, proof: [tests/cluster/test_rejections.py, tests/cluster/test_cluster_frames.py]}
   state of another member: {status: done, proof: [tests/cluster/embedded/test_cluster_init.py]}
-  a second gateway that runs as a member, by all others: {status: todo, why: "a member that has not seen what the copy lacks may accept it, and then refuses the original"}
+  a second gateway that runs as a member, by all others: {status: todo, why: "a member that has not seen the state that the duplicate lacks may accept the duplicate, and then rejects the original"}
   revoked certificates: {status: todo, why: "revocation lists are not read; remove the member from `members`"}
 
 in the gateway:
   only the leading gateway carries out commands: {status: done, proof: [tests/cluster/test_leading_commands.py]}
   other parts of the gateway learn who leads and what was decided: {status: done, proof: [tests/cluster/test_channels.py]}
-  publish rules only for the leading gateway: {status: todo, why: "values that the others read while the leader changes would be late or missing"}
+  publish rules only for the leading gateway: {status: todo, why: "values that the other gateways read during a leader change would be late or missing"}

@@ -1,7 +1,8 @@
-# What packing and the store can do, and what proves it. done: proven by the tests named; todo: missing;
-# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
-protocol: "own recipes; Zstandard frames with dictionaries of raw content (RFC 8878)"
-stack: {status: done, how: "own, on python-zstandard; see docs/development/fleet.md"}
+# Features of content packing and the content store, and the tests that prove them.
+# done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
+# The documentation claims only features that are `done`.
+protocol: "custom recipes; Zstandard frames with dictionaries of raw content (RFC 8878)"
+stack: {status: done, how: "custom, built on python-zstandard; see docs/development/fleet.md"}
 
 packing:
   whole files by hash, and patches for changed ones: {status: done, proof: [tests/fleet/content/test_packing.py]}
@@ -9,9 +10,9 @@ packing:
   versions share unchanged pieces: {status: done, proof: [tests/fleet/content/test_packing.py::test_versions_share_the_pieces_of_unchanged_files]}
   a damaged older file comes whole: {status: done, proof: [tests/fleet/content/test_packing.py::test_only_the_corrupt_file_of_the_old_tree_is_downloaded_in_full]}
   trees that write elsewhere, altered pieces and endless output are refused: {status: done, proof: [tests/fleet/content/test_invalid_content.py]}
-  chunks cut by their content: {status: exempt, why: "they saved 2 % in the trial; a patch finds moved bytes within 4 MiB of a chunk"}
-  empty folders, owners, times, and modes other than executable: {status: exempt, why: "nothing that is sent needs them"}
-  a chain of deltas over several versions: {status: todo, why: "a gateway without a delta for its tree fetches each bundle of the whole that has a file it lacks"}
+  chunks cut by their content: {status: exempt, why: "content-defined chunking saved 2 % in an experiment; a patch finds moved bytes within 4 MiB of a chunk"}
+  empty folders, owners, times, and modes other than executable: {status: exempt, why: "no distributed content needs them"}
+  a chain of deltas over several versions: {status: todo, why: "if there is no delta for its tree, a gateway fetches every bundle of the full version that contains a file it lacks"}
 
 store:
   hard links, writable by the owner alone: {status: done, proof: [tests/fleet/content/test_store.py::test_releases_share_files_that_only_the_owner_can_write_with_any_umask]}
@@ -19,4 +20,4 @@ store:
   a full disk changes nothing: {status: done, proof: [tests/fleet/content/test_store.py::test_full_real_disk_changes_nothing_and_the_space_estimate_suffices]}
   what the disk keeps wrongly is noticed: {status: done, proof: [tests/fleet/content/test_store.py::test_corruption_on_a_real_disk_is_detected_despite_the_page_cache]}
   unused files go: {status: done, proof: [tests/fleet/content/test_store.py::test_collect_removes_unused_files_and_never_retained_ones]}
-  reading past the disk's own cache, and past pages that a process has mapped: {status: todo, why: "only the kernel's unmapped pages are dropped"}
+  reading past the disk's own cache, and past pages that a process has mapped: {status: todo, why: "only unmapped pages are dropped from the kernel's page cache"}

@@ -1,19 +1,20 @@
-# What the fleet server and pairing can do, and what proves it. done: proven by the tests named; todo: missing;
-# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+# Features of the fleet server and pairing, and the tests that prove them.
+# done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
+# The documentation claims only features that are `done`.
 protocol: "HTTP/1.1 (RFC 9110, 9112) over TLS 1.3 with certificates on both sides; SPAKE2; gRPC; Standard Webhooks"
-stack: {status: done, how: "own HTTP on OpenSSL; python-spake2; grpcio; see docs/development/fleet.md"}
+stack: {status: done, how: "custom HTTP server on OpenSSL; python-spake2; grpcio; see docs/development/fleet.md"}
 
 serving:
   ranges and entity tags, also with curl: {status: done, proof: [tests/fleet/server/test_https.py::test_ranges, tests/fleet/server/test_https.py::test_curl_fetches_resumes_and_checks_in]}
   only three folders, only to members: {status: done, proof: [tests/fleet/server/test_https.py::test_other_files_in_the_repository_folder_are_not_served, tests/fleet/server/test_https.py::test_only_members_get_files_unless_public_access_is_enabled]}
   slow and numerous peers: {status: done, proof: [tests/fleet/server/test_https.py::test_slow_peers_block_no_one_and_time_out, tests/fleet/server/test_https.py::test_peer_with_the_most_connections_is_evicted_first]}
   new, older and half copied publications: {status: done, proof: [tests/fleet/server/test_server_process.py]}
-  HTTP/2 and HTTP/3: {status: exempt, why: "a gateway fetches one file after the other; plain web servers have them"}
-  Last-Modified, and several ranges in one request: {status: exempt, why: "two publications may fall into one second; agents ask for one range"}
-  a limit on handshakes in a second: {status: todo, why: "connections are limited, their rate is not: strangers can keep the server's core busy"}
+  HTTP/2 and HTTP/3: {status: exempt, why: "a gateway fetches files one at a time; ordinary web servers support both protocols"}
+  Last-Modified, and several ranges in one request: {status: exempt, why: "two publications can have the same timestamp in seconds; agents request only one range"}
+  a limit on handshakes in a second: {status: todo, why: "the number of connections is limited, but not their rate, so unauthenticated peers can keep the server's CPU core busy"}
   open requests for logs and support files survive a restart: {status: todo, why: "they are kept in memory; the command reports the loss and must be repeated"}
-  older agents that join during a stopped roll-out: {status: todo, why: "they get no version while it is stopped"}
-  metrics of the server: {status: todo, why: "not written yet; health and gateway fleet status show its troubles"}
+  older agents that join during a stopped roll-out: {status: todo, why: "they are assigned no version while the roll-out is stopped"}
+  metrics of the server: {status: todo, why: "not implemented yet; the health report and `gateway fleet status` show the server's problems"}
 
 pairing:
   one guess for each code: {status: done, proof: [tests/fleet/server/test_pairing.py::test_wrong_code_gets_one_guess_and_both_sides_report_it, tests/fleet/server/test_pairing.py::test_eavesdropper_with_the_public_part_gets_one_guess]}
@@ -26,7 +27,7 @@ pairing:
   a changed encryption key needs an administrator: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_changed_encryption_key_needs_an_administrator]}
   the first key of a member is verified: {status: todo, why: "it is trusted on first use; only a later change needs an administrator"}
   a deadline for peers that are not authenticated: {status: done, proof: [tests/fleet/server/test_pairing_deadline.py]}
-  reviewed by somebody from outside: {status: todo, why: "the exchange around SPAKE2 is our own, and only our two ends speak it"}
+  reviewed by somebody from outside: {status: todo, why: "the exchange around SPAKE2 is specific to this project, and only our client and server implement it"}
 
 enrolment tokens:
   hashed, idempotent, expiring and revocable: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_token_pairs_once_idempotently_and_is_stored_hashed, tests/fleet/server/test_enrolment.py::test_expired_revoked_and_unknown_tokens_are_rejected_after_a_restart]}
@@ -35,21 +36,21 @@ enrolment tokens:
   no member is changed: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_token_never_changes_a_member]}
   in the console and its API: {status: done, proof: [tests/console/test_fleet_token_pages.py]}
   revoked when their creator is removed: {status: done, proof: [tests/fleet/server/test_removed_creator.py]}
-  the manual's task run by Ansible: {status: todo, why: "the command and its output are tested, Ansible itself is not run"}
+  the manual's task run by Ansible: {status: todo, why: "the command and its output are tested, but Ansible itself is not run"}
 
 certificates:
   renewed in time, after their end, and with wrong clocks: {status: done, proof: [tests/fleet/server/test_https.py::test_server_signals_when_a_certificate_is_due_for_renewal, tests/fleet/server/test_https.py::test_expired_certificate_can_only_be_renewed, tests/fleet/server/test_https.py::test_gateway_accepts_its_server_regardless_of_its_own_clock]}
   shut out at once: {status: done, proof: [tests/fleet/server/test_https.py::test_blocking_a_gateway_aborts_its_download]}
-  a new key for a gateway or for the authority: {status: todo, why: "only by leaving and pairing again"}
+  a new key for a gateway or for the authority: {status: todo, why: "possible only by leaving the fleet and pairing again"}
 
 cluster:
   one server at a time, and another one takes over: {status: done, proof: [tests/fleet/server/test_cluster_records.py]}
-  several addresses in a gateway's identity: {status: todo, why: "a name or an address must lead to the member that listens"}
-  commands at a member that stands by: {status: todo, why: "it names the member that serves, and passes nothing on"}
-  the authority's key hidden from clients of the cluster: {status: todo, why: "the store has no rights for them; only applications are kept out"}
+  several addresses in a gateway's identity: {status: todo, why: "one host name or address must route to the active member"}
+  commands at a member that stands by: {status: todo, why: "a standby member reports which member is active, and does not forward the command"}
+  the authority's key hidden from clients of the cluster: {status: todo, why: "the store has no access control for cluster clients; only applications are denied access"}
 
 notifications:
   gRPC stream, also with grpcurl: {status: done, proof: [tests/fleet/server/test_notifications.py::test_stream_notifies_until_the_gateway_is_blocked, tests/fleet/server/test_notifications.py::test_grpcurl_reads_the_stream_with_a_certificate_and_not_without]}
   signed webhooks: {status: done, proof: [tests/fleet/server/test_notifications.py::test_webhook_gets_publication_and_stop_signed_per_standard_webhooks]}
-  webhooks that outlast a restart: {status: todo, why: "they wait in memory; the audit has each event"}
-  the stream with a wrong clock or through a proxy: {status: exempt, why: "grpcio always checks dates; the gateway asks at its usual times"}
+  webhooks that outlast a restart: {status: todo, why: "they are queued in memory; the audit log records every event"}
+  the stream with a wrong clock or through a proxy: {status: exempt, why: "grpcio always checks certificate dates; the gateway polls on its normal schedule instead"}

@@ -1,7 +1,8 @@
-# What updates on a stick can do, and what proves it. done: proven by the tests named; todo: missing;
-# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+# Features of updates by USB stick, and the tests that prove them.
+# done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
+# The documentation claims only features that are `done`.
 protocol: "a TUF repository as plain files on FAT or exFAT; reports signed with ECDSA P-256"
-stack: {status: done, how: "own; see docs/development/fleet.md"}
+stack: {status: done, how: "custom; see docs/development/fleet.md"}
 
 updates:
   complete, or against a report: {status: done, proof: [tests/fleet/stick/test_export_import.py]}
@@ -9,7 +10,7 @@ updates:
   a stick that is pulled out changes nothing: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_a_stick_pulled_out_at_any_read_changes_nothing]}
   subfolders, other capitals, files of Windows and macOS: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_manually_copied_stick_with_renamed_and_extra_files_is_imported]}
   FAT: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_a_stick_goes_through_a_real_fat_file_system]}
-  ZIP archives: {status: exempt, why: "named, with the advice to unpack them"}
+  ZIP archives: {status: exempt, why: "the gateway reports the archive and advises the user to unpack it"}
 
 reports:
   signed, and taken only with the known key: {status: done, proof: [tests/fleet/stick/test_reports.py]}
@@ -17,7 +18,7 @@ reports:
 
 mounting:
   only sticks with updates, with nosuid, nodev and noexec: {status: done, proof: [tests/fleet/stick/test_mounting.py]}
-  tried with USB hardware, under udev and systemd: {status: todo, why: "the tests mount exFAT from a loop device through FUSE, and only let systemd read the unit"}
-  NTFS and ext4 by themselves: {status: exempt, why: "root would parse more of a stranger's bytes; mount them by hand"}
-  in `gateway service install`: {status: todo, why: "only the Debian package has the rule; name the stick's folder"}
-  a sign for a person without a screen that the stick may be pulled: {status: todo, why: "not written yet; wait for the length of the trial"}
+  tried with USB hardware, under udev and systemd: {status: todo, why: "the tests mount exFAT from a loop device through FUSE, and systemd only parses the unit"}
+  NTFS and ext4 by themselves: {status: exempt, why: "root would have to parse more untrusted data; mount these file systems manually"}
+  in `gateway service install`: {status: todo, why: "only the Debian package installs the udev rule; specify the stick's folder instead"}
+  a sign for a person without a screen that the stick may be pulled: {status: todo, why: "not implemented yet; wait for the length of the probation period"}

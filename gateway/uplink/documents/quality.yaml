@@ -1,7 +1,7 @@
-# What the uplink `documents` can do, and what proves it.
+# Features of the `documents` uplink, and the tests that prove them.
 protocol: documents of this gateway
-stack: {status: done, how: "hands messages to the store of documents"}
+stack: {status: done, how: "passes messages to the document store"}
 
 uplink:
   each message becomes a document, in order, over a kill and a restart: {status: done, proof: [tests/system/test_patients.py]}
-  values wait while there is no room for documents: {status: todo, why: "they do, but no test shows it"}
+  values wait while there is no room for documents: {status: todo, why: "implemented, but not tested"}

@@ -1,13 +1,14 @@
-# What the MQTT uplink can do, and what proves it. done: proven by the tests named; todo: missing;
-# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+# Features of the MQTT uplink, and the tests that prove them.
+# done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
+# The documentation claims only features that are `done`.
 protocol: MQTT 5.0 (OASIS Standard, 07 March 2019) and 3.1.1 (OASIS Standard, 29 October 2014), client
-stack: {status: done, how: "own sans-IO session in wire/, see docs/development/mqtt.md"}
+stack: {status: done, how: "custom sans-IO session in wire/, see docs/development/mqtt.md"}
 
 transports:
   tcp: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_mosquitto.py, tests/system/test_delivery.py]}
   tls with ca and client certificate: {status: done, proof: [tests/system/test_tls.py]}
-  websocket: {status: todo, why: "not written yet"}
-  unix socket: {status: todo, why: "not written yet"}
+  websocket: {status: todo, why: "not implemented yet"}
+  unix socket: {status: todo, why: "not implemented yet"}
 
 session:
   both versions: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_packets.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
@@ -16,9 +17,9 @@ session:
   keep alive and a silent broker: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_session.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
   round trips after QoS 0 messages (PINGREQ, PINGRESP): {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_session.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
   resumption: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_resumption.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
-  resumption in the uplink: {status: exempt, why: "its sessions are clean, so that no old commands wait at the broker; unacknowledged messages are sent again as new ones"}
+  resumption in the uplink: {status: exempt, why: "the uplink uses clean sessions, so that the broker queues no old commands; unacknowledged messages are resent as new messages"}
   user name and password file: {status: done, proof: [tests/system/test_outage.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
-  enhanced authentication (AUTH): {status: todo, why: "not written yet"}
+  enhanced authentication (AUTH): {status: todo, why: "not implemented yet"}
   server redirection: {status: todo, why: "the reason is shown, but the gateway does not connect to the other server"}
 
 publishing:
@@ -28,14 +29,14 @@ publishing:
   topic alias: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_publishing.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
   retained status, birth and will: {status: done, proof: [tests/system/test_life.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
   a value leaves the journal only after PUBACK: {status: done, proof: [tests/system/test_delivery.py, tests/uplink/mqtt/test_uplink_flow.py]}
-  message expiry of values: {status: todo, why: "not written yet"}
+  message expiry of values: {status: todo, why: "not implemented yet"}
 
 slow lines:
   ten minutes at 8 and 20 kbit/s and behind a slow proxy, without a drop or a message sent twice: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py, tests/system/test_slow_lines.py]}
   what a line carries, from acknowledgements: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
   a line that got slower and longer is used in full: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
   an alarm is the next message: {status: done, proof: [tests/uplink/mqtt/test_alarms_first.py]}
-  an alarm overtakes what TCP has under way when a line gets slow: {status: exempt, why: "TCP delivers in order; on a second uplink alarms wait only for the modem (tests/system/test_alarms_on_a_falling_line.py)"}
+  an alarm overtakes what TCP has under way when a line gets slow: {status: exempt, why: "TCP delivers in order; on a second uplink, alarms wait only for the modem (tests/system/test_alarms_on_a_falling_line.py)"}
   new values before a backlog, the last value behind a limit, a status as seldom as wanted: {status: done, proof: [tests/pipeline/delivery/test_slow_network_field_cases.py]}
   classes of traffic share by bytes: {status: done, proof: [tests/pipeline/flow/test_byte_shares.py]}
   rules that send less on a slow line, or wait: {status: done, proof: [tests/pipeline/delivery/test_line_state.py, tests/pipeline/delivery/test_throttling.py]}
@@ -56,9 +57,9 @@ faults:
   a forbidden topic or subscription delays others only while the cause of a hang-up is searched: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/uplink/mqtt/test_hang_ups.py]}
   allowed topics flow during that search: {status: todo, why: "they pause for about two connections for each forbidden topic"}
   a raised packet limit applies without a new connection: {status: exempt, why: "MQTT 5 announces the limit only in CONNACK"}
-  refused documents are retried without a command: {status: todo, why: "they are set aside in their own queue until `gateway documents retry`"}
+  refused documents are retried without a command: {status: todo, why: "they are dead-lettered in their own queue until an operator runs `gateway documents retry`"}
   refused messages of a removed uplink can be sent through another: {status: done, proof: [tests/pipeline/delivery/test_rejected_transfer.py]}
-  refused messages follow a corrected topic: {status: todo, why: "they keep their topic until `gateway uplinks resend --to`"}
+  refused messages follow a corrected topic: {status: todo, why: "they keep their topic until an operator runs `gateway uplinks resend --to`"}
   a record that cannot be written is set aside and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_errors.py]}
   refused credentials are logged once, and reading continues: {status: done, proof: [tests/system/test_outage.py]}
   acknowledgements that are late, in bursts or missing: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
@@ -70,4 +71,4 @@ faults:
 commands:
   retained ones are refused: {status: done, proof: [tests/system/test_commands_end_to_end.py]}
   a limited number of answers waits for the broker: {status: done, proof: [tests/uplink/mqtt/test_uplink_rejections.py]}
-  response topic and correlation data of 5.0: {status: todo, why: "answers go to the rule's `reply` topic"}
+  response topic and correlation data of 5.0: {status: todo, why: "responses go to the rule's `reply` topic"}

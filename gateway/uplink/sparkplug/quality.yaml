@@ -1,7 +1,8 @@
-# What the Sparkplug uplink can do, and what proves it. done: proven by the tests named; todo: missing; exempt: left
-# out on purpose, with the reason. The documentation claims nothing beyond `done`.
+# Features of the Sparkplug uplink, and the tests that prove them.
+# done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
+# The documentation claims only features that are `done`.
 protocol: Sparkplug 3.0 (Eclipse Foundation), edge node, over MQTT 5.0 and 3.1.1
-stack: {status: done, how: "own payload and state machine in wire/, see docs/development/mqtt.md"}
+stack: {status: done, how: "custom payload codec and state machine in wire/, see docs/development/mqtt.md"}
 
 uplink:
   "kind: sparkplug": {status: done, proof: [tests/system/test_sparkplug_node.py, tests/cases/config/sparkplug-rules/error.txt]}
@@ -11,12 +12,12 @@ uplink:
   the cursor moves on after a broker round trip: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/test_sparkplug_node.py]}
   data sent between the failure of the primary host and its STATE offline are sent again: {status: done, proof: [tests/system/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_resend.py]}
   a host whose will is older than its STATE online loses nothing when it fails: {status: done, proof: [tests/system/test_sparkplug_host.py]}
-  nothing is lost at a broker that drops QoS 0 for a slow host: {status: exempt, why: "Sparkplug has no acknowledgement that would show it, see docs/sparkplug.md"}
+  nothing is lost at a broker that drops QoS 0 for a slow host: {status: exempt, why: "Sparkplug has no acknowledgement that would reveal the loss, see docs/sparkplug.md"}
   "with `echo: true`, nothing is lost at a broker whose access rules drop messages silently": {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_echo.py]}
   by default, silently dropped births are detected, and a write-only ACL raises no alarm: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/system/test_sparkplug_access.py]}
   by default, rules that forbid only DDATA or change during a connection are detected: {status: todo, why: "only births are checked; `echo: true` detects both"}
-  without read access, a single forbidden topic is detected: {status: exempt, why: "only NDEATH may have QoS 1, and only MQTT 5 can refuse it; the status says that delivery is not verified"}
-  with MQTT 3.1.1, rules that never allowed an echo are detected by default: {status: exempt, why: "they look the same as write-only access; `gateway status` and `gateway check` say that delivery is not verified"}
+  without read access, a single forbidden topic is detected: {status: exempt, why: "only NDEATH may use QoS 1, and only an MQTT 5 broker can reject it; the status reports that delivery is not verified"}
+  with MQTT 3.1.1, rules that never allowed an echo are detected by default: {status: exempt, why: "they cannot be distinguished from write-only access; `gateway status` and `gateway check` report that delivery is not verified"}
   a reload that changes tags announces them: {status: done, proof: [tests/system/test_sparkplug_node.py]}
   several brokers: {status: done, proof: [tests/system/test_sparkplug_node.py, tests/aio/test_address_rotation.py]}
   data above the broker's largest packet go in several messages: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py]}
@@ -29,14 +30,14 @@ payload:
   any bytes give a payload or a protocol error: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_payload.py]}
   scalar types are read: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_payload.py]}
   Int64, Double, Boolean, String and Bytes are written: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_columns.py]}
-  narrower types are written: {status: exempt, why: "engineering values have no width"}
+  narrower types are written: {status: exempt, why: "engineering values have no fixed bit width"}
   DataSet and Template are read: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_payload.py]}
   DataSet and Template are published: {status: exempt, why: "the gateway has no such values"}
   arrays: {status: exempt, why: "read as packed bytes, because no tag accepts an array"}
   quality 0, 192 and 500: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_columns.py]}
   is_historical: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_columns.py, tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/test_sparkplug_node.py]}
   unit and range in births: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_columns.py]}
-  doubts of a device about its clock in births: {status: todo, why: "only data have them, because the last values are kept without"}
+  doubts of a device about its clock in births: {status: todo, why: "only data messages flag an unreliable device clock, because the last values are stored without that flag"}
 
 node:
   births, data and deaths of several devices: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}

@@ -1,7 +1,8 @@
-# What Multi-Paxos members can do, and what proves it. done: proven by the tests named; todo: missing;
-# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+# Features of Multi-Paxos members, and the tests that prove them.
+# done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
+# The documentation claims only features that are `done`.
 protocol: "Paxos Made Simple (Lamport, 2001)"
-stack: {status: done, how: "own core, see docs/development/cluster.md"}
+stack: {status: done, how: "custom core, see docs/development/cluster.md"}
 
 agreement:
   "one value for each slot (2.2, 2.3)": {status: done, proof: [tests/cluster/consensus/test_paxos_slots.py, tests/simulation/test_simulated_paxos_and_zab.py]}
@@ -14,8 +15,8 @@ agreement:
   what was said in another ballot does not count: {status: done, proof: [tests/cluster/consensus/test_paxos_messages.py]}
   a leader hands over: {status: done, proof: [tests/cluster/consensus/test_transcripts.py, tests/simulation/test_simulated_paxos_and_zab.py]}
   entries read back from the log: {status: todo, why: "all entries since the last snapshot are in memory: up to 50,000, or 32 MB"}
-  a member that lost a part of its log: {status: exempt, why: "the others cannot know everything that it has promised, so it joins with a new number"}
-  witnesses: {status: todo, why: "refused"}
+  a member that lost a part of its log: {status: exempt, why: "the other members cannot know all the promises that it made, so it must join with a new member number"}
+  witnesses: {status: todo, why: "a configuration with witnesses is rejected"}
 
 members:
   three real gateways, whose leader is killed: {status: done, proof: [tests/cluster/test_other_algorithms.py]}

@@ -1,7 +1,8 @@
-# What PBFT members can do, and what proves it. done: proven by the tests named; todo: missing;
-# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+# Features of PBFT members, and the tests that prove them.
+# done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
+# The documentation claims only features that are `done`.
 protocol: "Practical Byzantine Fault Tolerance (Castro and Liskov, OSDI 1999, section 4), with the view-change of ACM TOCS 20(4), 2002"
-stack: {status: done, how: "own core and member, see docs/development/cluster.md"}
+stack: {status: done, how: "custom core and member, see docs/development/cluster.md"}
 
 agreement:
   "pre-prepare, prepare, commit (4.2)": {status: done, proof: [tests/cluster/consensus/test_pbft.py, tests/cluster/consensus/test_pbft_stories.py]}
@@ -23,13 +24,13 @@ members that change (the papers have none):
   lying members, crashes and partitions during a change: {status: done, proof: [tests/simulation/test_doubting_members.py]}
   a leader hands over, but lying members cannot keep the lead among themselves: {status: done, proof: [tests/cluster/consensus/test_pbft_members.py]}
   a member that lost its disk is replaced, with real gateways: {status: done, proof: [tests/cluster/test_pbft_members.py]}
-  a member that missed several changes: {status: todo, why: "it comes back if f + 1 of the members that it knew still take part; otherwise it joins again"}
+  a member that missed several changes: {status: todo, why: "it catches up if f + 1 of the members that it knew are still in the cluster; otherwise it must join again"}
 
 clients:
   "exactly once by timestamp (4.1)": {status: done, proof: [tests/cluster/consensus/test_pbft.py, tests/simulation/test_doubting_members.py]}
   "f + 1 members confirm an answer (4.1)": {status: done, proof: [tests/cluster/consensus/test_pbft.py, tests/cluster/test_pbft_members.py]}
   f + 1 members confirm what changed: {status: done, proof: [tests/cluster/test_quorum_reader.py, tests/cluster/test_pbft_members.py]}
-  sessions that only their client can use: {status: todo, why: "a lying member can use the session of a client that trusts it; clients that sign their requests have no sessions"}
+  sessions that only their client can use: {status: todo, why: "a Byzantine member can use the session of a client that trusts it; clients that sign their requests have no sessions"}
 
 members:
   "HMAC between two members, Ed25519 for messages that are passed on": {status: done, proof: [tests/cluster/test_keyring.py]}

@@ -1,7 +1,8 @@
-# What Zab members can do, and what proves it. done: proven by the tests named; todo: missing;
-# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+# Features of Zab members, and the tests that prove them.
+# done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
+# The documentation claims only features that are `done`.
 protocol: "Zab: High-performance broadcast for primary-backup systems (Junqueira, Reed and Serafini, DSN 2011)"
-stack: {status: done, how: "own core, see docs/development/cluster.md"}
+stack: {status: done, how: "custom core, see docs/development/cluster.md"}
 
 agreement:
   "election of the newest history (phase 0, as ZooKeeper has it)": {status: done, proof: [tests/cluster/consensus/test_transcripts.py, tests/simulation/test_simulated_paxos_and_zab.py]}
@@ -13,9 +14,9 @@ agreement:
   change of members by joint sets: {status: done, proof: [tests/simulation/test_simulated_paxos_and_zab.py]}
   a leader hands over: {status: done, proof: [tests/cluster/consensus/test_transcripts.py, tests/simulation/test_simulated_paxos_and_zab.py]}
   reads that a majority confirms: {status: done, proof: [tests/simulation/test_simulated_paxos_and_zab.py]}
-  a member that lost a part of its log comes back: {status: todo, why: "it joins with a new number"}
-  witnesses: {status: todo, why: "refused"}
-  the protocol of ZooKeeper on the wire: {status: exempt, why: "only the algorithm is ZooKeeper's, not the messages"}
+  a member that lost a part of its log comes back: {status: todo, why: "it must join with a new member number"}
+  witnesses: {status: todo, why: "a configuration with witnesses is rejected"}
+  the protocol of ZooKeeper on the wire: {status: exempt, why: "only the algorithm comes from ZooKeeper; the message format is different"}
 
 members:
   three real gateways, whose leader is killed: {status: done, proof: [tests/cluster/test_other_algorithms.py]}
