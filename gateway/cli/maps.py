@@ -63,7 +63,7 @@ def print_maps(config: Path) -> None:
     for title in ("tags", "writable", "cases"):
         table.add_column(title, justify="right", no_wrap=True)
     table.add_column("checked", no_wrap=True)
-    table.add_column("for")
+    table.add_column("device")
     errors: list[str] = []
     for path in maps.paths.values():
         try:

@@ -97,7 +97,7 @@ def format_uplinks(uplinks: Sequence[LineView], *, width: int, is_unicode: bool)
     if not uplinks:
         yield "no uplinks"
         return
-    head = ("UPLINK", "LINE", "CARRIES", "NEW VALUES", "BUDGET")
+    head = ("UPLINK", "STATE", "THROUGHPUT", "NEW VALUES", "BUDGET")
     columns = len(head) if any(view.budget for view in uplinks) else len(head) - 1
     yield from table([row[:columns] for row in (head, *map(_row, uplinks))])
     yield from (f"{view.name}: {view.sends_less}" for view in uplinks if view.sends_less)

@@ -119,7 +119,7 @@ def _set_permission(name: str, right: str, state: Path | None, *, is_allowed: bo
     store = _store(state)
     with _audited(store, f"{'allow' if is_allowed else 'forbid'}-{right}", name):
         store.set_reads_documents(name, is_allowed=is_allowed)
-    echo(f"{name} may {'look' if is_allowed else 'no longer look'} at document contents")
+    echo(f"{name} may {'read' if is_allowed else 'no longer read'} document contents")
 
 
 @user.command(short_help="Add a login certificate for a user.")

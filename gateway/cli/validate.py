@@ -43,9 +43,9 @@ def validate_command() -> click.Command:
             ),
         ],
         help="Validate protocol files or messages, reporting each error with its line and field "
-        f"path.\n\nKIND is {' or '.join(kinds) or 'a driver that can judge files'}, and is needed only if it "
-        "cannot be detected from the file. FILE can be - for standard input. The exit code is 78 if there "
-        "are errors. The output quotes file contents, which may include personal data.",
+        f"path.\n\nKIND is {' or '.join(kinds) or 'a driver that can validate files'}, and is needed "
+        "only if it cannot be detected from the file. FILE can be - for standard input. The exit code is 78 "
+        "if there are errors. The output quotes file contents, which may include personal data.",
         short_help="Validate protocol files or messages.",
     )
 

@@ -117,7 +117,7 @@ class TagRoutes:
         name = "{device}/{tag}".format_map(request.variables)
         row = self._image.find(name)
         if row is None:
-            raise ApiError(404, f"there is no tag {name}")
+            raise ApiError(404, f"unknown tag {name}")
         return json_response(view_of(row))
 
     async def _require_upgrade(self, _request: Request) -> Answer:

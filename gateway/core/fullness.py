@@ -78,11 +78,11 @@ def _describe(table: TableLoad, *, has_turned_away: bool) -> str:
         return ""
     if used < limit:
         return (
-            f"the {table.name} was full, in total or for one client, and turned {unit} away"
+            f"the {table.name} was full, in total or for one client, and rejected {unit}"
             f" in the last {TURNED_AWAY_NS // NS_PER_S} s (now {used} of {limit} {unit})"
         )
     usage = f"{used} of {limit} {unit}"
     if used > limit:  # new entries wait in the reserve until they are validated or closed
         usage = f"{used} {unit}, {used - limit} over the limit of {limit}"
-    action = f" and turns {unit} away" if has_turned_away else ""
+    action = f" and is rejecting {unit}" if has_turned_away else ""
     return f"the {table.name} is full{action} ({usage})"

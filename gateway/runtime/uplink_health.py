@@ -21,7 +21,7 @@ def stall_reason_of(report: UplinkReport, silent_ns: int) -> str:
     if silent_ns < STALL_TIMEOUT_NS:
         return ""
     if report.state is not LinkState.UP:
-        return f"has been disconnected for {duration(silent_ns / 1e9)}: {report.error or 'no answer'}"
+        return f"has been disconnected for {duration(silent_ns / 1e9)}: {report.error or 'no response'}"
     return f"has received no acknowledgement for {duration(silent_ns / 1e9)}"
 
 

@@ -68,7 +68,7 @@ def test_overrides_survive_a_kill_and_are_released_immediately(
         published("d1/sp", "uncertain/substituted", 1500)
         published("hall/twice", "uncertain/substituted", 3000.0)
         assert "expected an integer" in run_command("substitute", "d1/sp", "much")
-        assert "there is no tag d1/spp" in run_command("block", "d1/spp")
+        assert "unknown tag d1/spp" in run_command("block", "d1/spp")
         assert "read-only" in run_command("inhibit", "d1/count")
         run_command("inhibit", "d1/plain", "--why", "valve is open")
         run_command("block", "d1/hz", "--for", "1h")

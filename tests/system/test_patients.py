@@ -57,13 +57,13 @@ def test_results_belong_to_the_patient_assigned_to_the_monitor(
     until(lambda: NUMBER in patients(gateway), "the patient in the bed")
     assert json.loads(patients(gateway, "--json"))["device"] == "monitor-3"
     assert lab.messages == []
-    assert f"monitor-3 measures {NUMBER}" in patients(gateway, "confirm", "monitor-3", "--by", "anna")
+    assert f"monitor-3 is assigned to {NUMBER}" in patients(gateway, "confirm", "monitor-3", "--by", "anna")
     until(lambda: len(lab.messages) > 5, "results")
     gateway.kill()
     gateway.start()
     count = len(lab.messages)
     until(lambda: len(lab.messages) > count + 5, "results after a restart")
-    assert "monitor-3 measures nobody" in patients(gateway, "release", "monitor-3")
+    assert "monitor-3 is unassigned" in patients(gateway, "release", "monitor-3")
     assert gateway.get("/v1/patients").code == 403
     assert gateway.stop()[0] == 0
     assert "DOE" not in gateway.logs() + str(gateway.audit("patients"))

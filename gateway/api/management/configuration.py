@@ -350,7 +350,7 @@ class ConfigurationResource:
         view = self._changes.view()
         accepted = ", ".join(body.without)
         if body.anyway and view is not None:
-            accepted = f"keep anyway: {'; '.join(view.problems or view.awaited) or 'nothing is worse'}"
+            accepted = f"keep anyway: {'; '.join(view.problems or view.awaited) or 'no new problems'}"
         await self._log.change(request.caller, "confirm-configuration", accepted)
         self._require_same(pending.applied_ms)
         await self._changes.confirm(request.caller.name, body.without, is_forced=body.anyway)

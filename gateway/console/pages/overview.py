@@ -24,9 +24,9 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         request.fill("overview-figures"),
     )
     endpoints = [
-        *({**link, "way": "device"} for link in status["links"]),
-        *({**server, "way": "server", "peer": server["address"]} for server in status["servers"]),
-        *({**uplink, "way": "uplink", "driver": uplink["kind"]} for uplink in status["uplinks"]),
+        *({**link, "category": "device"} for link in status["links"]),
+        *({**server, "category": "server", "peer": server["address"]} for server in status["servers"]),
+        *({**uplink, "category": "uplink", "driver": uplink["kind"]} for uplink in status["uplinks"]),
     ]
     states = {
         (component["kind"], component["name"]): component["state"] for component in status["components"]
@@ -51,7 +51,7 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         "figures": figures,
         "status": status,
         "machine": machine,
-        "ends": endpoints,
+        "endpoints": endpoints,
         "backlog": sum(uplink["backlog"] for uplink in status["uplinks"]),
         "backlog_age_s": max((uplink["backlog_age_s"] or 0 for uplink in status["uplinks"]), default=0),
         "disk_used": 1 - machine["disk_free_bytes"] / machine["disk_bytes"],
@@ -100,7 +100,7 @@ def _problem_sentences(
 
 
 def _component_of(endpoint: Mapping[str, Any]) -> tuple[str, str]:
-    return "link" if endpoint["way"] == "device" else endpoint["way"], endpoint["name"]
+    return "link" if endpoint["category"] == "device" else endpoint["category"], endpoint["name"]
 
 
 def _healthy_headline(status: Mapping[str, Any], *, advice: str) -> str:

@@ -25,13 +25,13 @@ async def show_tag(request: PageRequest) -> dict[str, Any]:
     if row is None and not request.image.is_live:
         raise ApiError(503, "no live values from the gateway")
     if row is None:
-        raise ApiError(404, f"there is no tag {device}/{tag}")
+        raise ApiError(404, f"unknown tag {device}/{tag}")
     if row.tag.writable:  # after a write of 12.4, the page must not show 12 because of the deadband
         row = replace(row, tag=replace(row.tag, decimals=None))
     if request.visitor.kind == "display":  # a display is read-only, even if viewers can write the tag
         row = replace(row, tag=replace(row.tag, writable=False))
     part = request.request.headers.get("hx-target", "")
-    context: dict[str, Any] = {"row": row, "details": (), "notices": (), "held": (), "changes": ()}
+    context: dict[str, Any] = {"row": row, "details": (), "notices": (), "overrides": (), "changes": ()}
     if part != "people":
         context["details"] = await request.fill("tag-details")
     if part != "way":
@@ -47,7 +47,7 @@ async def _manual_changes(request: PageRequest, row: Row) -> dict[str, Any]:
     )
     return {
         "notices": notices,
-        "held": [
+        "overrides": [
             intervention for intervention in interventions["interventions"] if intervention["tag"] == row.name
         ],
         "changes": changes["changes"],

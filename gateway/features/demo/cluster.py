@@ -323,13 +323,13 @@ class _Demo:
         if view is None:
             is_killed = member.child is None
             ago = duration(time.monotonic() - member.killed_s)
-            status = f"killed {ago} ago" if is_killed else "starts"
+            status = f"killed {ago} ago" if is_killed else "starting"
             style = "bold red" if is_killed else "yellow"
             return Text.assemble(" ", (f"{dot} {member.name}", style)), Text(status, style=style), Text()
         if number == leader:
-            state = Text("leads", style="bold green")
+            state = Text("leader", style="bold green")
         elif view.leader:
-            state = Text("follows", style="green")
+            state = Text("follower", style="green")
         else:
             state = Text("waiting for a leader", style="yellow")
         entries = Text(f"{view.applied:,} entries, {view.keys:,} keys", style="dim")

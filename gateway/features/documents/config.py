@@ -452,4 +452,4 @@ def _where_errors(
                 compile_field_path(kinds.document_types[type_], path)
             except ValueError as error:
                 problem, expected = split_found_expected(error)
-                yield position, problem, f"{expected or 'a place'}, in documents of type {type_}"
+                yield position, problem, f"{expected or 'a field path'}, in documents of type {type_}"

@@ -58,7 +58,7 @@ async def show_document(page: PageRequest) -> dict[str, Any]:
     return {
         "document": document,
         "outcomes": OUTCOMES,
-        "deeds": AUDIT_LABELS,
+        "action_labels": AUDIT_LABELS,
         "others": list(_other_destinations(document, queues["destinations"])),
         "events": history["events"],
         "sees_history": sees_history,

@@ -10,7 +10,7 @@ from gateway.console.page import PageRequest, Panel
 
 async def _show_steps(request: PageRequest) -> dict[str, Any]:
     name = "{device}/{tag}".format_map(request.request.path_params)
-    return {"way": await request.read("/explain", query=f"tag={quote(name)}")}
+    return {"explanation": await request.read("/explain", query=f"tag={quote(name)}")}
 
 
 PAGES: Final = (Panel(slot="tag-details", template="tag_steps.html", show=_show_steps),)

@@ -35,4 +35,4 @@ def forecast(tag: str, ahead: str, url: str) -> None:
     unit = f" {advice.unit}" if advice.unit else ""
     echo(f"{advice.tag} at {advice.time}: {advice.value:.4g}{unit}")
     echo(f"  with {advice.confidence:.0%} probability between {advice.low:.4g} and {advice.high:.4g}{unit}")
-    echo(f"  by {advice.by}{'; the range of the tag limits it' if advice.clamped else ''}")
+    echo(f"  by {advice.by}{'; clamped to the tag range' if advice.clamped else ''}")

@@ -149,7 +149,7 @@ class Analysis(Service[AnalyzeSection]):
         device, _, name = tag.partition("/")
         reading = self._read(device, name)
         if reading is None:
-            raise GatewayError(f"there is no tag {tag}")
+            raise GatewayError(f"unknown tag {tag}")
         point = reading.point
         if point.type not in {ValueType.INT, ValueType.FLOAT}:
             raise GatewayError(f"{tag} is {point.type.value}, expected a number")

@@ -181,7 +181,7 @@ class ManualOverrides(Part):
             raise _OverrideRejectedError(409, f"{self.load_error}; run `gateway release --all` first")
         point = self._hub.image.point(*request.tag.split("/"))
         if point is None:
-            raise _OverrideRejectedError(404, f"there is no tag {request.tag}")
+            raise _OverrideRejectedError(404, f"unknown tag {request.tag}")
         kind = _KINDS[request.action]
         if kind is Kind.INHIBITED and not point.writable:
             raise _OverrideRejectedError(409, f"{request.tag} is read-only: there is no control to inhibit")

@@ -64,6 +64,6 @@ def explain(reason: int, reason_string: str, *, client_id: str, server_reference
     if reason_string:
         description = f'{description}, "{reason_string}"'
     if reason in _REDIRECTS:
-        return f"{description}: set url to {server_reference or 'the server that took over'}"
+        return f"{description}: set url to {server_reference or 'the new server'}"
     advice = _ADVICE.get(reason, "")
     return f"{description}: {advice.format(client_id=client_id)}" if advice else description

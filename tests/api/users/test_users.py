@@ -107,7 +107,7 @@ def test_user_commands(users, tmp_path):
     run("password", "eve", typed="another one\n")
     run("role", "eve", "operator")
     assert users.role_by_password("eve", "another one") is Role.OPERATOR
-    assert "may look at document contents" in run("allow", "eve", "documents")
+    assert "may read document contents" in run("allow", "eve", "documents")
     assert users.accounts()["eve"].reads_documents
     assert "reads documents" in run("list")
     run("role", "eve", "administrator")  # this permission is independent of the role

@@ -26,4 +26,4 @@ def test_rejected_watch_degrades_the_server(monkeypatch: pytest.MonkeyPatch) -> 
 
     state = msgspec.msgpack.decode(msgspec.msgpack.encode(asyncio.run(run())), type=StorageState)
     (warning,) = Plant(*storage_components(state, None, SiteProgress())).last.warnings
-    assert warning.startswith("server storage grpc: the watch table is full and turns watches away")
+    assert warning.startswith("server storage grpc: the watch table is full and is rejecting watches")

@@ -64,7 +64,7 @@ def test_leaked_sessions_make_room_for_other_clients(server, host, subscribes):
     assert is_served(log_in(server.connect(host=host)))
     assert is_served(older)
     assert len(server.server.sessions) == sessions.SESSIONS_MAX
-    assert findings(server) == ("the session table is full and turns sessions away (100 of 100 sessions)",)
+    assert findings(server) == ("the session table is full and is rejecting sessions (100 of 100 sessions)",)
 
 
 def test_the_longest_idle_session_without_a_subscription_is_closed(server):
@@ -81,7 +81,7 @@ def test_the_only_subscribed_session_of_a_peer_is_never_closed(server):
         log_in(server.connect(host=f"10.0.1.{number}"), subscribes=True)
     assert findings(server) == ("the session table is full (100 of 100 sessions)",)
     assert server.connect().log_in() == StatusCode.BadTooManySessions
-    assert "turns sessions away" in findings(server)[0]
+    assert "is rejecting sessions" in findings(server)[0]
 
 
 @reaches("drivers.opcua.sessions.RESERVE_MAX", "drivers.opcua.sessions.ACTIVATION_TIMEOUT_NS")
@@ -118,7 +118,7 @@ def test_rejected_subscriptions_and_items_show_in_health(server):
         response = client.send_request(structures.CreateSubscriptionRequest())
     assert response == StatusCode.BadTooManySubscriptions
     (finding,) = findings(server)
-    assert "turned subscriptions away" in finding
+    assert "rejected subscriptions" in finding
     subscriptions = server.server._point_services.subscribing.subscriptions
     subscriptions.items = subscriptions.limits.items_max
     request = structures.CreateMonitoredItemsRequest(
@@ -126,7 +126,7 @@ def test_rejected_subscriptions_and_items_show_in_health(server):
         items_to_create=[structures.MonitoredItemCreateRequest()],
     )
     assert client.send_request(request).results[0].status_code == StatusCode.BadTooManyMonitoredItems
-    assert "is full and turns monitored items away" in findings(server)[0]
+    assert "is full and is rejecting monitored items" in findings(server)[0]
 
 
 def test_logins_and_evictions_are_logged_once_per_peer(server, caplog):

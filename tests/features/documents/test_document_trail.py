@@ -52,7 +52,7 @@ def test_receipts_and_deliveries_are_recorded(tmp_path: Path) -> None:
     assert [record["did"] for record in lines(tmp_path, second["id"])] == ["received", "refused"]
     assert lines(tmp_path, begin="2099-01-01") == []
     table = list(log_lines(tmp_path, [], begin="-1h", end=None, limit=2, as_json=False))
-    assert table[0].split() == ["TIME", "WHO", "DID", "WHERE", "DOCUMENT", "WHAT"]
+    assert table[0].split() == ["TIME", "ACTOR", "ACTION", "LOCATION", "DOCUMENT", "DETAILS"]
     assert table[-1] == "and 3 older records: see --limit, --from and --to"
 
 

@@ -134,7 +134,7 @@ def test_forecast_is_local_without_a_valid_remote_response_in_time(said):
 @pytest.mark.parametrize(
     ("values", "tag", "ahead_s", "why"),
     [
-        ([50.0] * 50, "tank/levle", 60, "there is no tag tank/levle"),
+        ([50.0] * 50, "tank/levle", 60, "unknown tag tank/levle"),
         ([50.0] * 50, "tank/level", 8 * 86_400, "expected 1s to 7d"),
         ([None] * 50, "tank/level", 60, "no history is recorded for tank/level"),
         ([50.0] * 30, "tank/level", 60, "not enough history for tank/level: found 150s, need 3m"),

@@ -132,7 +132,7 @@ def test_override_requests_work_even_with_a_long_socket_path(tmp_path: Path) -> 
 @pytest.mark.parametrize(
     ("method", "tag", "fields", "reason"),
     [
-        ("PUT", "d/x", {"do": "block"}, "there is no tag d/x"),
+        ("PUT", "d/x", {"do": "block"}, "unknown tag d/x"),
         ("PUT", "d/t", {"do": "inhibit"}, "d/t is read-only: there is no control to inhibit"),
         ("PUT", "d/t", {"do": "substitute", "value": "warm"}, "d/t: found 'warm', expected a number"),
         ("PUT", "d/mode", {"do": "substitute", "value": "1.5"}, "expected an integer"),

@@ -9,12 +9,15 @@ from gateway.core.fullness import TURNED_AWAY_NS, Fullness, ServerLoad, TableLoa
 @pytest.mark.parametrize(
     ("connections", "text"),
     [
-        (64, "the listener is full and turns connections away (64 of 64 connections)"),
-        (191, "the listener is full and turns connections away (191 connections, 127 over the limit of 64)"),
+        (64, "the listener is full and is rejecting connections (64 of 64 connections)"),
+        (
+            191,
+            "the listener is full and is rejecting connections (191 connections, 127 over the limit of 64)",
+        ),
         (
             0,
             (
-                "the listener was full, in total or for one client, and turned connections away"
+                "the listener was full, in total or for one client, and rejected connections"
                 " in the last 30 s (now 0 of 64 connections)"
             ),
         ),

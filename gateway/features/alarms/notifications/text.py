@@ -13,7 +13,7 @@ from gateway.core.formatting import exact, zoned_time
 from gateway.features.alarms.notifications.outbox import NotificationEntry, worst_first
 
 SUBJECT_CHARACTERS_MAX: Final = 150
-_PREFIXES: Final = {"new": "", "reminder": "still: ", "over": "over: "}
+_PREFIXES: Final = {"new": "", "reminder": "Reminder: ", "over": "Cleared: "}
 
 
 class Sender(msgspec.Struct, frozen=True, kw_only=True):

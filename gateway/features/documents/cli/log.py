@@ -18,7 +18,7 @@ from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.text import table
 
 RESOURCES_SHOWN: Final = 5
-_HEADER: Final = ("TIME", "WHO", "DID", "WHERE", "DOCUMENT", "WHAT")
+_HEADER: Final = ("TIME", "ACTOR", "ACTION", "LOCATION", "DOCUMENT", "DETAILS")
 
 
 def log_lines(

@@ -74,7 +74,7 @@ def documents() -> None:
 @documents.command(short_help="Show the status of sources and queues.")
 @JSON_OPTION
 @_STATE
-def status(as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over
+def status(as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - a click flag
     """Show the status of sources and queues.
 
     For each destination, this shows how many documents are waiting, since when, and why.
@@ -143,7 +143,7 @@ def log(
     begin: str | None,
     end: str | None,
     limit: int,
-    as_json: bool,  # noqa: FBT001 - as click hands it over
+    as_json: bool,  # noqa: FBT001 - a click flag
     directory: Path | None,
 ) -> None:
     """Show the audit log of documents.
@@ -261,10 +261,10 @@ def queues(state: Path | None, *, as_json: bool) -> Iterator[str]:
     if as_json:
         yield msgspec.json.encode(view).decode()
         return
-    sources = [("SOURCE", "DRIVER", "ACCEPTED", "REFUSED", "TROUBLE"), *map(_source, view.sources)]
+    sources = [("SOURCE", "DRIVER", "ACCEPTED", "REJECTED", "ERROR"), *map(_source, view.sources)]
     yield from table(sources)
     yield ""
-    head = ("DESTINATION", "STATE", "WAITING", "SIZE", "OLDEST", "REFUSED", "DELIVERED", "REASON")
+    head = ("DESTINATION", "STATE", "WAITING", "SIZE", "OLDEST", "DEAD-LETTERED", "DELIVERED", "REASON")
     yield from table([head, *map(_queue, view.destinations)])
     yield ""
     unrouted = f"; {view.unrouted_total} matched no route" if view.unrouted_total else ""
@@ -300,7 +300,7 @@ def list_lines(state: Path | None, query: Mapping[str, Any], *, as_json: bool) -
     if not result.documents:
         yield "no matching documents"
         return
-    head = ("RECEIVED", "ID", "SOURCE", "TYPE", "SIZE", "WHAT", "OUTCOME")
+    head = ("RECEIVED", "ID", "SOURCE", "TYPE", "SIZE", "LABEL", "OUTCOME")
     yield from table([head, *map(_document, result.documents)])
     if result.left_out:
         yield f"and {result.left_out} older documents: see --limit, --from and --to"

@@ -69,18 +69,19 @@ def list_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
     if as_json:
         yield from (msgspec.json.encode(device).decode() for device in devices)
     else:
-        yield from table([("DEVICE", "BED", "MEASURES", "SINCE", "BY", "IN BED"), *map(_row, devices)])
+        yield from table([("DEVICE", "BED", "PATIENT", "SINCE", "BY", "IN BED"), *map(_row, devices)])
 
 
 def _row(device: DeviceView) -> tuple[str, ...]:
-    return (device.device, device.bed, device.patient or "nobody", device.since, device.by, device.in_bed)
+    return (device.device, device.bed, device.patient or "none", device.since, device.by, device.in_bed)
 
 
 def request_change(state: Path | None, fields: Mapping[str, str]) -> str:
     """Request a change, and return a description of the device's new assignment. Raises `GatewayError`."""
     devices = _call("PUT", state, {name: text for name, text in fields.items() if text}).devices
     device = next(candidate for candidate in devices if candidate.device == fields["device"])
-    return f"{device.device} measures {device.patient or 'nobody'}{device.since and f' since {device.since}'}"
+    assignment = f"is assigned to {device.patient}" if device.patient else "is unassigned"
+    return f"{device.device} {assignment}{device.since and f' since {device.since}'}"
 
 
 def _call(method: str, state: Path | None, fields: Mapping[str, str]) -> DeviceList:
