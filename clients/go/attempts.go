@@ -138,7 +138,7 @@ func (retries *attempts) handleFailure(ctx context.Context, err error, wasSent b
 	}
 	retries.site.failOver(retries.gateway)
 	if time.Now().After(retries.deadline) {
-		return newError(retries.kind(), "no gateway answered within %s; last error: %s", retries.timeout, callErr)
+		return newError(retries.kind(), "no gateway responded within %s; last error: %s", retries.timeout, callErr)
 	}
 	retries.failures++
 	if retries.failures%len(retries.site.all) == 0 { // every gateway has failed in turn

@@ -205,7 +205,7 @@ async def test_a_watch_that_only_opens_times_out(
     async with members(tmp_path) as (member,):
         monkeypatch.setattr(member.copy, "subscribe", without_store)
         (error,) = await output(program, "watch", member.port, slowness())
-    assert error.startswith("no gateway answered within")
+    assert error.startswith("no gateway responded within")
 
 
 @in_loop

@@ -79,5 +79,5 @@ async def test_write_that_was_never_sent_fails_as_unavailable(tmp_path: Path) ->
         assert await writer.write("recipes/1") == "recipes/1"
         await member.stop()
         for _ in range(3):
-            assert (await writer.write("recipes/2")).startswith("Unavailable: no gateway answered")
+            assert (await writer.write("recipes/2")).startswith("Unavailable: no gateway responded")
     await writer.stop()

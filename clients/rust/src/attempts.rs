@@ -149,6 +149,6 @@ impl Attempts {
     fn timed_out(&self, reason: &str) -> Error {
         let kind = if self.is_change && self.may_have_been_applied { Kind::Unknown } else { Kind::Unavailable };
         let address = &self.gateways.get(self.gateway_index).address;
-        Error::new(kind, format!("no gateway answered within {:?}; last error ({address}): {reason}", self.time_limit))
+        Error::new(kind, format!("no gateway responded within {:?}; last error ({address}): {reason}", self.time_limit))
     }
 }

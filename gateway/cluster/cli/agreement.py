@@ -23,7 +23,7 @@ NO_CONTACT_S: Final = 20.0
 _CONFIRM: Final = 428
 
 
-@click.command(short_help="Commit or drop a write that waits for another site.")
+@click.command(short_help="Commit or drop a write that is waiting for another site.")
 @click.argument("write", required=False)
 @click.argument("decision", type=click.Choice(["write", "drop"]), required=False)
 @_STATE
@@ -147,7 +147,7 @@ def promises(state: Path | None) -> Iterator[str]:
             )
             for promise in view.promises
         ]
-        yield from table([("NAME", "DECIDES", "SINCE", "KEYS"), *rows])
+        yield from table([("NAME", "COORDINATOR", "SINCE", "KEYS"), *rows])
     for conflict in view.conflicts:
         decision = "written" if conflict.was_written else "dropped"
         yield (
@@ -178,7 +178,7 @@ def leadership_lines(state: Path | None) -> Iterator[str]:
         yield "no rule has a leading site"
     else:
         rows = [(lead.match, lead.site, _state(lead)) for lead in view.leads]
-        yield from table([("KEYS", "LEADS", "STATE"), *rows])
+        yield from table([("KEYS", "LEADER", "STATE"), *rows])
     yield from map(_set_aside_line, view.set_aside)
     for key, value in () if view.set_aside else view.beside.items():  # from a gateway of the previous release
         yield (

@@ -193,7 +193,7 @@ def application_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
     elif not views:
         yield 'no applications: add one with gateway app add NAME --may "read recipes/*"'
     else:
-        yield from table([("NAME", "STATE", "KEYS", "STORED", "MAY"), *map(_row, views)])
+        yield from table([("NAME", "STATE", "KEYS", "STORED", "PERMISSIONS"), *map(_row, views)])
 
 
 def _row(view: ApplicationView) -> tuple[str, ...]:

@@ -128,7 +128,7 @@ def report(state: Path | None, *, as_json: bool) -> tuple[Sequence[str], bool]:
     if as_json:
         fields = {**msgspec.json.decode(response), "comparison": compared}
         return [msgspec.json.encode(fields).decode()], is_proven
-    rows = [("RULE", "SITE", "KEYS", "SIZE", "AGAINST THE RULE")]
+    rows = [("RULE", "SITE", "KEYS", "SIZE", "VIOLATIONS")]
     rows += [
         (rule.match, site.site, str(rule.keys), f"{rule.size / 1e6:.1f} MB", str(rule.violations))
         for site in site_reports.sites

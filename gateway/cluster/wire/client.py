@@ -64,5 +64,5 @@ class ClientSession(BaseSession):
                 self._is_accepted = not frame.refusal
                 events.append(Rejected(frame.refusal) if frame.refusal else Accepted(frame.leader))
             else:
-                raise unexpected_frame_error(frame, "answers" if self._is_accepted else "a welcome")
+                raise unexpected_frame_error(frame, "replies" if self._is_accepted else "a welcome")
         return events

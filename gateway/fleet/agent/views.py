@@ -70,8 +70,8 @@ class AgentView(msgspec.Struct, frozen=True, kw_only=True):
         if self.report is None:
             return []
         warnings = [
-            f"{self.title_of(update.rollout)} {'has failed' if update.phase == 'failed' else 'is refused'}: "
-            f"{update.reason}"
+            f"{self.title_of(update.rollout)} {'has failed' if update.phase == 'failed' else 'was rejected'}"
+            f": {update.reason}"
             for update in self.report.updates
             if update.phase in FAILURES
         ]

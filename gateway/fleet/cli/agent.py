@@ -201,7 +201,7 @@ def update_lines(view: AgentView) -> Iterator[str]:
             (str(update.rollout), view.title_of(update.rollout), _format_update_state(update))
             for update in updates
         ]
-        yield from table([("ROLL-OUT", "WHAT", "STATE"), *rows])
+        yield from table([("ROLL-OUT", "UPDATE", "STATE"), *rows])
     elif view.publication:
         yield "no pending updates"
 
@@ -227,7 +227,7 @@ def _summary_lines(view: AgentView, now_ms: int) -> Iterator[str]:
         rows.append(("neighbours", f"{len(view.neighbours)}: {traffic}"))
     for stick in view.sticks:
         state = "imported" if stick.is_imported else "not imported: see `gateway fleet import`"
-        rows.append(("stick", f"{stick.folder}, {f'refused: {stick.trouble}' if stick.trouble else state}"))
+        rows.append(("stick", f"{stick.folder}, {f'rejected: {stick.trouble}' if stick.trouble else state}"))
     yield from table(rows)
 
 
@@ -248,7 +248,7 @@ def _version_lines(view: AgentView, now_ms: int) -> Iterator[str]:
         (f"{component.kind} {component.name}", component.version, _ago(component.since_ms, now_ms))
         for component in installed
     ]
-    yield from table([("RUNS", "VERSION", "INSTALLED"), *rows])
+    yield from table([("COMPONENT", "VERSION", "INSTALLED"), *rows])
 
 
 def _format_update_state(update: Update) -> str:

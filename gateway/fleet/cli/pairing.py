@@ -90,7 +90,7 @@ def list_waiting(state: Path | None) -> None:
         )
         for pairing in waiting
     ]
-    for line in table([("CALLS ITSELF", "ADDRESS", "CODE", "WAITS FOR"), *rows]):
+    for line in table([("REQUESTED NAME", "ADDRESS", "CODE", "WAIT TIME"), *rows]):
         echo(line)
 
 

@@ -34,7 +34,7 @@ _WAIT: Final = click.option(
 )
 GATEWAYS_SHOWN: Final = 10
 FAILURES_SHOWN: Final = 5
-_COLUMNS: Final = ("GATEWAY", "GROUP", "HEARD", "STATE", "GOOD TAGS", "BACKLOG", "FREE DISK", "DRIFT")
+_COLUMNS: Final = ("GATEWAY", "GROUP", "LAST REPORT", "STATE", "GOOD TAGS", "BACKLOG", "FREE DISK", "DRIFT")
 
 T = TypeVar("T")
 POLL_S: Final = 0.5
@@ -242,7 +242,7 @@ def _summary(view: FleetView, *, is_all: bool) -> Iterator[str]:
             (f"{version.kind} {version.name}", version.version, str(version.gateways))
             for version in view.versions
         ]
-        yield from table([("WHAT", "VERSION", "GATEWAYS"), *rows])
+        yield from table([("COMPONENT", "VERSION", "GATEWAYS"), *rows])
     yield ""
 
 
@@ -251,7 +251,7 @@ def _rollout_lines(rollout: RolloutView) -> Iterator[str]:
         f"roll-out {rollout.number}: {rollout.kind} {rollout.name} {rollout.version}, "
         f"to {', '.join(rollout.groups)}"
     )
-    counts = {"in progress": rollout.under_way, "returned": rollout.returned, "failed": rollout.failed}
+    counts = {"in progress": rollout.under_way, "rolled back": rollout.returned, "failed": rollout.failed}
     parts = [
         f"{rollout.kept} of {rollout.gateways} run it",
         *(f"{n} {label}" for label, n in counts.items() if n),
@@ -319,7 +319,7 @@ def audit_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
         return (msgspec.json.encode(line).decode() for line in lines)
     return table(
         [
-            ("TIME", "WHO", "DID"),
+            ("TIME", "USER", "ACTION"),
             *((local_minute(record.time_ms), record.by, _one_line(record.did)) for record in lines),
         ]
     )

@@ -33,7 +33,7 @@ _SUSPENDED_MESSAGES: Final = {
     "returned": "was rolled back",
 }
 _ACCEPTED_MESSAGES: Final = {
-    "taken": "taken",
+    "taken": "report accepted",
     "admitted": "admitted to the group {group}; report accepted",
     "old": "the server already has this report, or a newer one",
 }
@@ -152,7 +152,7 @@ def export_stick(
     exported = export(
         repository, stick, groups=groups, reports=reports, held={} if force else suspended, now_ms=now_ms
     )
-    for line in table([("FOR", "UPDATE", "ON THE STICK"), *map(_export_row, exported.cargo)]):
+    for line in table([("TARGET", "UPDATE", "ON THE STICK"), *map(_export_row, exported.cargo)]):
         echo(line)
     echo(
         f"{exported.folder} has publication {exported.publication}: {size(exported.size_bytes)}, read back "

@@ -31,7 +31,7 @@ TIMEOUT_S: Final = 180.0  # time for the agent to restart with a new release, an
 _ACTIVE_PHASES: Final[frozenset[Phase]] = IN_PROGRESS | {"fetching", "ready"}
 _PHASE_DESCRIPTIONS: Final[dict[Phase, str]] = {
     "fetching": "is being checked",
-    "waiting": "waits",
+    "waiting": "is waiting",
     "ready": "is ready",
     "installing": "is being installed",
     "watching": "is on probation",

@@ -184,7 +184,7 @@ def _plan_changes(state: RepositoryState, after: RepositoryState, group: str) ->
         role = "" if rollout in new.rollouts else " (for gateways that join while a newer one is stopped)"
         yield (
             f"+ roll-out {rollout.number}{role}: {rollout.title}, "
-            f"by {rollout.published_by or 'nobody known'} on {format_day(rollout.published_ms)}"
+            f"by {rollout.published_by or 'an unknown user'} on {format_day(rollout.published_ms)}"
         )
         yield from (f"    {line}" for line in describe_policy(rollout.policy))
         before = next(

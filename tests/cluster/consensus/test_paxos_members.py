@@ -84,7 +84,7 @@ def test_snapshot_is_accepted_only_with_current_ballot_and_newer_index() -> None
     assert (member.audit().committed, member.audit().leader) == (7, 2)
     member.snapshot_received(2, Snapshot(6, 1, MEMBERS), BALLOT_OF_2, 0)
     assert member.audit().committed == 7
-    with pytest.raises(LocalProtocolError, match="no snapshot can be made of slot 8"):
+    with pytest.raises(LocalProtocolError, match="cannot create a snapshot at slot 8"):
         member.snapshot_at(8)
 
 

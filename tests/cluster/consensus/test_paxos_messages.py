@@ -180,6 +180,6 @@ def test_snapshot_index_is_applied_retained_and_never_regresses() -> None:
     assert member.audit().applied == 7
     member.step(2, Accept(BALLOT_OF_2, 7, 1, (Record(0, 8, BALLOT_OF_2, b"x"),)), 0)
     for index in (6, 8):
-        with pytest.raises(LocalProtocolError, match="no snapshot can be made of slot"):
+        with pytest.raises(LocalProtocolError, match="cannot create a snapshot at slot"):
             member.snapshot_at(index)
     assert member.snapshot_at(7).index == 7

@@ -97,7 +97,7 @@ def test_import_shows_each_update_as_kept_waiting_or_rejected(repository, stick,
         "maps", "acme", "2", MAPS | {"NOTES.md": "2"}, policy=Policy(watch_s=1, windows=(later,))
     )
     code, output = export_and_import(repository, stick, site)
-    assert (code, "acme 2 waits" in output, "acme 1" in reported_versions(stick)) == (0, True, True)
+    assert (code, "acme 2 is waiting" in output, "acme 1" in reported_versions(stick)) == (0, True, True)
     code, output = run_import(site, stick, "--now")
     assert (code, "acme 2 was kept" in output, "acme 2" in reported_versions(stick)) == (0, True, True)
 

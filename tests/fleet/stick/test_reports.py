@@ -70,7 +70,7 @@ def test_a_gateway_that_joined_by_stick_is_admitted_by_its_fingerprint(server, g
     assert server.send_request("members", list[Member])[0].encryption_key == gateway.member.encryption_key
     assert hand_in() == (0, "pump-1: the server already has this report, or a newer one\n")
     write_report(folder, gateway.report(), gateway.locations)
-    assert hand_in() == (0, "pump-1: taken; it runs maps meters 1\n")
+    assert hand_in() == (0, "pump-1: report accepted; it runs maps meters 1\n")
     assert [report.serial for report in server.send_request("reports", list[Report])] == [2]
 
     server.send_request("shut-out", gateway="pump-1")

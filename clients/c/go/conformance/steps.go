@@ -109,7 +109,9 @@ func (test *testCase) writeEach(writes []any) any {
 	result := make([]any, len(writes))
 	var group sync.WaitGroup
 	for index, write := range writes {
-		group.Go(func() {
+		group.Add(1)
+		go func() {
+			defer group.Done()
 			result[index] = ""
 			var callErr *edgegateway.Error
 			if _, err := test.call("write", write.(object)); errors.As(err, &callErr) {
@@ -119,7 +121,7 @@ func (test *testCase) writeEach(writes []any) any {
 					}
 				}
 			}
-		})
+		}()
 	}
 	group.Wait()
 	return result

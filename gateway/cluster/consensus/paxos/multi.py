@@ -344,7 +344,7 @@ class MultiPaxos:
         """As `Strategy.snapshot_at`."""
         record = self._slots.get(index)
         if index > self._applied or (record is None and index != self._slots.base):
-            raise LocalProtocolError(f"paxos: no snapshot can be made of slot {index}")
+            raise LocalProtocolError(f"paxos: cannot create a snapshot at slot {index}")
         term = 0 if record is None else record.term
         return Snapshot(index, term, self._memberships.at(index + 1), self._memberships.save(index))
 
