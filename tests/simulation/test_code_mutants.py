@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -85,3 +86,26 @@ def test_the_campaign_names_files_that_exist() -> None:
         if not file.exists() or (function and f"def {function}(" not in file.read_text()):
             missing.append(name)
     assert missing == []
+
+
+def test_harmless_mutants_name_files_and_functions_that_exist() -> None:
+    """After a rename, update `harmless_mutants.txt`, or the campaign reports these mutants again."""
+    named = {tuple(key.partition(":")[0].split(" ")) for key in mutant_campaign.harmless()}
+    existing = {
+        (path, function)
+        for path in {path for path, _ in named} & set(mutant_campaign.files())
+        for function in function_names(ast.parse((mutant_campaign.ROOT / path).read_text()))
+    }
+    assert named
+    assert sorted(named - existing) == []
+
+
+def function_names(node: ast.AST, prefix: str = "") -> Iterator[str]:
+    """Yield the qualified names of all functions below a node."""
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+            if not isinstance(child, ast.ClassDef):
+                yield prefix + child.name
+            yield from function_names(child, f"{prefix}{child.name}.")
+        elif not isinstance(child, ast.expr):
+            yield from function_names(child, prefix)
