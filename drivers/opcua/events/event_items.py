@@ -109,8 +109,10 @@ class EventItem(MonitoredItem):
         Events that no longer fit are replaced by the overflow event, oldest first.
         """
         self.size = size
-        if len(self.queue) > size:
-            self.queue[: len(self.queue) - size + 1] = [self.overflow]
+        surplus = len(self.queue) - size
+        if surplus > 0:
+            self.outgoing.lost_events += surplus
+            self.queue[: surplus + 1] = [self.overflow]
 
     def resend(self) -> None:
         """Do nothing: events are never resent as initial values."""

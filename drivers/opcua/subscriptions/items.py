@@ -144,6 +144,7 @@ class MonitoredItem:
             del queue[size - 1 : -1]
             at = -1
         if size > 1:
+            self.outgoing.lost_values += surplus
             queue[at] = with_overflow(queue[at])
 
     def set_mode(self, mode: MonitoringMode) -> None:

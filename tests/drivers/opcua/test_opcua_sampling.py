@@ -5,11 +5,12 @@ from itertools import pairwise
 
 import pytest
 
+from drivers.opcua.events.event_items import EventItem
 from drivers.opcua.subscriptions import sampling
 from drivers.opcua.subscriptions.encoding import OVERFLOW
 from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.subscriptions.filters import DataFilter, Trigger, data_filter
-from drivers.opcua.subscriptions.items import MonitoringMode
+from drivers.opcua.subscriptions.items import MonitoringMode, Outgoing
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType
 from gateway.core import quality as q
@@ -242,6 +243,24 @@ def test_shrinking_queue_sets_overflow_bit():
     item.resize(2)
     plant.advance_to(1000)
     assert [(value.value.value, value.status) for _, value in client.seen] == [(800.0, OVERFLOW), (900.0, 0)]
+    assert subscription.outgoing.lost_values == 8
+
+
+@pytest.mark.parametrize(
+    ("size", "queue", "lost"),
+    [(5, [b"0", b"1", b"2", b"3", b"4"], 0), (3, [b"overflow", b"3", b"4"], 2), (2, [b"overflow", b"4"], 3)],
+)
+def test_shrinking_event_queue_reports_the_same_loss_as_a_small_queue(size, queue, lost):
+    for initial_size in (10, size):
+        item = EventItem(
+            1, Outgoing(), None, events=None, sees_audit=bool, client_handle=1, mode=MonitoringMode.REPORTING,
+            interval_ns=0, size=initial_size, discards_oldest=True, times=0,
+        )  # fmt: skip
+        item.overflow = b"overflow"
+        for number in range(5):
+            item.push(b"%d" % number)
+        item.resize(size)
+        assert (item.queue, item.outgoing.lost_events) == (queue, lost)
 
 
 # Filters
