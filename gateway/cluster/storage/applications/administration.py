@@ -80,10 +80,9 @@ class Administration:
                 case ("POST",):
                     return await self._add(request.json(NewApplication), by)
                 case ("PATCH", id_):
-                    change = request.json(ApplicationChange)
-                    return json_response(
-                        self._view(await self._replace(id_, lambda record: _apply_change(record, change)))
-                    )
+                    change, now_ms = request.json(ApplicationChange), self._now_ms()
+                    changed = await self._replace(id_, lambda record: _apply_change(record, change, now_ms))
+                    return json_response(self._view(changed))
                 case ("POST", id_, "secret"):
                     return await self._rotate(id_, request.json(NewSecret))
                 case ("DELETE", id_, "secret"):
@@ -116,10 +115,7 @@ class Administration:
         if not _ID.fullmatch(new.id):
             expected = "1 to 64 letters, digits, dots, hyphens and underscores"
             raise ApiError(400, f"invalid name {new.id!r:.100}", field="id", expected=expected)
-        if not new.may:
-            raise ApiError(
-                400, "found no rights", field="may", expected="one or more, such as 'read recipes/*'"
-            )
+        _require_rights(new.may)
         if len(await self._records()) >= APPLICATIONS_MAX:
             raise ApiError(409, f"the limit of {APPLICATIONS_MAX} applications has been reached")
         now_ms, secret = self._now_ms(), new_secret()
@@ -210,17 +206,23 @@ class Administration:
         return self._clock.wall_ns() // 1_000_000
 
 
-def _apply_change(record: Application, change: ApplicationChange) -> Application:
+def _apply_change(record: Application, change: ApplicationChange, now_ms: int) -> Application:
     changes = {
         name: value for name, value in msgspec.structs.asdict(change).items() if value is not msgspec.UNSET
     }
     if not changes:
         expected = ", ".join(field.name for field in msgspec.structs.fields(ApplicationChange))
         raise ApiError(400, "found no changes", expected=expected)
+    if "may" in changes:
+        _require_rights(changes["may"])
+    until_ms = record.until_ms
+    # An unchanged expiry time may be in the past: the console's form sends every field.
+    if "until_ms" in changes and changes["until_ms"] != (until_ms or None):
+        until_ms = _validate_expiry(changes["until_ms"], now_ms)
     return msgspec.structs.replace(
         record,
         rights=normalise_rights(changes["may"]) if "may" in changes else record.rights,
-        until_ms=changes["until_ms"] or 0 if "until_ms" in changes else record.until_ms,
+        until_ms=until_ms,
         limits=_limits_of(msgspec.structs.asdict(record.limits) | changes),
     )
 
@@ -231,6 +233,11 @@ def _limits_of(fields: dict[str, int]) -> Limits:
 
 def _revoke_secrets(record: Application) -> Application:
     return msgspec.structs.replace(record, secrets=(), generation=record.generation + 1)
+
+
+def _require_rights(may: tuple[str, ...]) -> None:
+    if not may:
+        raise ApiError(400, "found no rights", field="may", expected="one or more, such as 'read recipes/*'")
 
 
 def _validate_expiry(until_ms: int | None, now_ms: int) -> int:

@@ -152,6 +152,9 @@ async def test_signing_keys_are_rotated_before_expiry_and_removed_after() -> Non
         (("POST", "", {"id": "there", "may": ["read *"]}), 409, "application there already exists"),
         (("POST", "", {"id": "mes", "may": ["read *"], "keys": 5}), 400, "keys"),
         (("PATCH", "/there", {}), 400, "found no changes"),
+        (("PATCH", "/there", {"may": []}), 400, "found no rights"),
+        (("PATCH", "/there", {"until_ms": 5}), 400, "a time in the past"),
+        (("PATCH", "/there", {"until_ms": 0}), 400, "a time in the past"),
         (("PATCH", "/nobody", {"keys_max": 5}), 404, "application nobody not found"),
         (("DELETE", "/nobody"), 404, "application nobody not found"),
         (("DELETE", "/nobody/secret"), 404, "application nobody not found"),
@@ -176,6 +179,18 @@ async def test_unavailable_store_is_reported() -> None:
     code, problem = await member.request("GET")
     assert code == 503
     assert problem["detail"] == "the site's store is not responding: no member is reachable"
+
+
+@in_loop
+async def test_expired_application_can_be_edited_and_extended() -> None:
+    """The console's form sends every field, including an expiry time that has passed."""
+    member = Member()
+    until_ms = member.clock.wall_ns() // 1_000_000 + 1_000
+    await member.add("mes", "read *", until_ms=until_ms)
+    member.clock.advance(2)
+    for new_until_ms, state in ((until_ms, "ended"), (until_ms + 60_000, "active"), (None, "active")):
+        code, view = await member.request("PATCH", "/mes", {"keys_max": 5, "until_ms": new_until_ms})
+        assert (code, view["until_ms"], view["state"]) == (200, new_until_ms, state)
 
 
 @in_loop
