@@ -18,6 +18,7 @@ from drivers.fhir.fhirpath.closures import (
 )
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import is_number
+from drivers.fhir.fhirpath.errors import EvaluationError
 from drivers.fhir.fhirpath.functions.strings import scalar_function
 from drivers.fhir.fhirpath.model import TypedValue
 from drivers.fhir.fhirpath.quantity import CALENDAR_UNITS, Quantity, in_unit
@@ -112,19 +113,23 @@ def _iif(call: Invocation) -> Compiled:
     return Compiled(iif, joined)
 
 
-def _can_convert(convert: Callable[..., Any]) -> Function:
+def _can_convert(convert: Callable[..., Any], *, takes_unit: bool) -> Function:
     def build(call: Invocation) -> Compiled:
         run = call.source.run
         arguments = [call.at_call_site(number).run for number in range(len(call.arguments))]
 
         def can_convert(this: Items, context: Context) -> bool | None:
             value = single(run(this, context))
-            argument_values = [single(argument(this, context)) for argument in arguments]
-            return None if value is None else convert(value, *argument_values) is not None
+            units = [single(argument(this, context)) for argument in arguments]
+            if value is None or None in units:
+                return None
+            if units and not isinstance(units[0], str):
+                raise EvaluationError(f"wrong argument type for {call.name}()")
+            return convert(value, *units) is not None
 
         return of_truth(can_convert)
 
-    return Function(build, 0, 1)
+    return Function(build, 0, int(takes_unit))
 
 
 _CONVERSIONS: Final[Mapping[str, Callable[..., Any]]] = {
@@ -141,8 +146,11 @@ _CONVERSIONS: Final[Mapping[str, Callable[..., Any]]] = {
 FUNCTIONS: Final[Mapping[str, Function]] = {
     "iif": Function(_iif, 2, 3, is_iterating=True),
     **{
-        f"to{name}": scalar_function(convert, 0, name == "Quantity", wants=object)
+        f"to{name}": scalar_function(convert, 0, int(name == "Quantity"), wants=object)
         for name, convert in _CONVERSIONS.items()
     },
-    **{f"convertsTo{name}": _can_convert(convert) for name, convert in _CONVERSIONS.items()},
+    **{
+        f"convertsTo{name}": _can_convert(convert, takes_unit=name == "Quantity")
+        for name, convert in _CONVERSIONS.items()
+    },
 }

@@ -91,6 +91,8 @@ def _join(call: Invocation) -> Compiled:
     def join(this: Items, context: Context) -> Items:
         texts = [single((item,)) for item in run(this, context)]
         between = single(separator(this, context)) or ""
+        if not isinstance(between, str):
+            raise EvaluationError("wrong argument type for join()")
         return (between.join(text for text in texts if isinstance(text, str)),) if texts else ()
 
     return Compiled(join, frozenset())

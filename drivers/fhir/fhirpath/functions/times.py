@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.errors import UndecidableError
+from drivers.fhir.fhirpath.errors import EvaluationError, UndecidableError
 from drivers.fhir.fhirpath.functions.strings import scalar_function
 from drivers.fhir.fhirpath.quantity import Quantity
 from drivers.fhir.fhirpath.temporal import ZONE_MINUTES_MAX, Temporal
@@ -47,11 +47,20 @@ def _field(kinds: str, number: int) -> Function:
     return scalar_function(of_time, wants=Temporal)
 
 
+def _decimal(value: Any) -> Decimal:
+    """Return a number, or the value of a quantity, as a Decimal."""
+    if isinstance(value, Quantity):
+        return value.value
+    if not isinstance(value, int | float | Decimal):
+        raise EvaluationError("wrong input type: expected a number, a quantity, a date or a time")
+    return Decimal(value)
+
+
 def _boundary(*, is_high: bool) -> Function:
     def boundary(value: Any, digits: int | None = None) -> Any:
         if isinstance(value, Temporal):
             return _time_boundary(value, _FIELDS.get(digits or 0, 6), is_high=is_high)
-        number = value.value if isinstance(value, Quantity) else Decimal(value)
+        number = _decimal(value)
         exponent = number.as_tuple().exponent
         half = Decimal(5).scaleb((exponent if isinstance(exponent, int) else 0) - 1)
         decimals = _DECIMALS if digits is None else digits
@@ -81,7 +90,7 @@ def _precision(value: Any) -> Any:
         if len(value.fields) > 5:
             return 9 if value.kind == "Time" else 17
         return len(value.fields[3:]) * 2 if value.kind == "Time" else (4, 6, 8, 10, 12)[len(value.fields) - 1]
-    exponent = Decimal(value).as_tuple().exponent
+    exponent = _decimal(value).as_tuple().exponent
     return max(0, -exponent) if isinstance(exponent, int) else None
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from decimal import Decimal
+from itertools import product
 from typing import Any
 
 import pytest
@@ -14,6 +16,7 @@ from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.errors import EvaluationError, ExpressionError, UndecidableError
 from drivers.fhir.fhirpath.expressions import compile_invariant
+from drivers.fhir.fhirpath.functions import FUNCTIONS
 from drivers.fhir.fhirpath.quantity import Quantity
 from drivers.fhir.fhirpath.temporal import Temporal
 from tests.declared_limits import reaches
@@ -158,6 +161,12 @@ def evaluate(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]
         ("'x'.toInteger()", []),
         ("'1.50'.toDecimal()", [Decimal("1.50")]),
         ("'2012-13-01'.convertsToDate()", [False]),
+        ("(1 'g').convertsToQuantity('mg')", [True]),
+        ("(1 'g').convertsToQuantity('m')", [False]),
+        ("(1 'g').toQuantity(1)", None),
+        ("(1 'g').convertsToQuantity({})", []),
+        ("(1 'g').convertsToQuantity(1)", None),
+        ("(1.50 'g').precision()", [2]),
         ("true.toString()", ["true"]),
         ("iif(active, 'on', 1 / 'x')", ["on"]),
         # Operator precedence
@@ -184,6 +193,8 @@ def test_expressions(expression: str, found: list[Any] | None) -> None:
         ("name.given.first", "found 'first', expected an element of string"),
         ("name.frist()", "unknown function frist()"),
         ("name.where()", "found 0 arguments to where(), expected 1"),
+        ("'1'.toInteger('x')", "found 1 arguments to toInteger(), expected 0"),
+        ("'1'.convertsToInteger('x')", "found 1 arguments to convertsToInteger(), expected 0"),
         ("name.", "found the end at character 6, expected a name"),
         ("(active", "found the end at character 8, expected ')'"),
         ("active and", "found the end at character 11, expected a name, a function or a value"),
@@ -201,6 +212,14 @@ def test_compile_errors(expression: str, reason: str) -> None:
     with pytest.raises(ExpressionError) as caught:
         compile_path(DEFINITIONS, "Patient", expression)
     assert reason in str(caught.value)
+
+
+@pytest.mark.parametrize("name", sorted(FUNCTIONS.keys() - {"repeatAll"}))  # slow with a constant argument
+def test_wrong_arguments_raise_only_fhirpath_errors(name: str) -> None:
+    sources = ("'1'", "'x'", "1.5", "(1 'g')", "@2012-03-04", "name.first()")
+    for source, arguments in product(sources, ("", "'x'", "1", "name.first()", "'x', 1", "1, 'x'")):
+        with suppress(ExpressionError, EvaluationError, UndecidableError):
+            evaluate(f"{source}.{name}({arguments})")
 
 
 def test_missing_value_has_no_text_and_no_type() -> None:
