@@ -131,7 +131,7 @@ class SnapshotMaker:
             if matching_types or choice.uses_typed_names:
                 new_slice = self._new_slice(choice, name)
                 new_slice.definition["type"] = matching_types or [
-                    {"code": _type_code(name.removeprefix(stem))}
+                    {"code": self._type_code(name.removeprefix(stem))}
                 ]
                 if "slicing" not in choice.definition or choice.uses_typed_names:
                     choice.definition["slicing"] = _BY_TYPE
@@ -141,6 +141,12 @@ class SnapshotMaker:
                 choice.slices[name] = new_slice
                 return new_slice
         raise UnreadablePackageError(f"found {path}, expected an element of the base definition")
+
+    def _type_code(self, suffix: str) -> str:
+        """Return the type code for the suffix of a choice name. Only primitive types start in lower case."""
+        code = suffix[:1].lower() + suffix[1:]
+        definition = self._find(CORE + code)
+        return code if definition is not None and definition.get("kind") == "primitive-type" else suffix
 
     def _new_slice(self, node: _Node, name: str) -> _Node:
         new_slice = self._copy(node, with_slices=False)
@@ -180,11 +186,6 @@ class SnapshotMaker:
         if with_slices:
             clone.slices.update((name, self._copy(slice_node)) for name, slice_node in node.slices.items())
         return clone
-
-
-def _type_code(name: str) -> str:
-    """Return the type code for the suffix of a choice name, such as `string` for `valueString`."""
-    return name if name[1:2].isupper() or len(name) > 12 else name[:1].lower() + name[1:]
 
 
 def _steps(change: Definition, before: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:

@@ -162,6 +162,18 @@ def test_differential_without_ids_gives_the_same_snapshot() -> None:
     assert result["Observation.status"]["fixedCode"] == "final"
 
 
+@pytest.mark.parametrize("code", ["Quantity", "Period", "CodeableConcept", "string", "dateTime"])
+def test_second_typed_name_of_a_choice_has_the_right_type(code: str) -> None:
+    name = f"value{code[0].upper()}{code[1:]}"
+    result = snapshot(
+        {"path": "Observation.valueBoolean"},
+        {"path": f"Observation.{name}"},
+        {"path": f"Observation.{name}.id", "min": 1},
+    )
+    assert [type_ref["code"] for type_ref in result["Observation.value[x]"]["type"]] == ["boolean", code]
+    assert result[f"Observation.value[x]:{name}.id"]["min"] == 1
+
+
 def test_elements_with_content_reference_can_be_constrained() -> None:
     result = snapshot(
         {"path": "Questionnaire.item.item.linkId", "maxLength": 5},
