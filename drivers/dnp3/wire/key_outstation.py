@@ -221,13 +221,16 @@ class KeyedOutstationSession(OutstationSession):
         user, last_status = self._users.get(change.user), self._status
         self._status = None
         keys = None
-        if user is not None and last_status is not None and last_status[0].user == change.user:
+        if user is None:
+            reason = "unknown user"
+        elif last_status is None or last_status[0].user != change.user:
+            reason = "no key status was requested for this user"
+        else:
             keys = self._unwrap(change, user, last_status[1], events)
+            reason = "the update key does not match" if keys is None else "the user's access has expired"
         if user is None or keys is None or self._is_expired(user, now_ns):
             self._count(Statistic.FAILED_SESSION_KEY_CHANGES)
-            events.append(
-                Unauthenticated(f"session keys of user {change.user}: the update key does not match")
-            )
+            events.append(Unauthenticated(f"session keys of user {change.user}: {reason}"))
             self._send_error(
                 sequence, change.sequence, change.user, AuthErrorCode.AUTHENTICATION_FAILED, now_ns
             )

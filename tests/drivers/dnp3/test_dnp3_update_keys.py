@@ -269,6 +269,24 @@ def test_key_expires_with_its_user() -> None:
     assert not can_control(over)
 
 
+def test_session_key_change_of_expired_user_reports_the_expiry() -> None:
+    stations = pair(credential=ALICE._replace(until_ms=1))
+    reasons = [event.reason for event in stations.events if isinstance(event, Unauthenticated)]
+    assert reasons[0] == "session keys of user 7: the user's access has expired"
+
+
+@pytest.mark.parametrize(
+    ("user", "reason"), [(99, "unknown user"), (7, "no key status was requested for this user")]
+)
+def test_unexpected_session_key_change_does_not_blame_the_update_key(user: int, reason: str) -> None:
+    station = pair().outstation
+    station.lost(0)
+    station.on_connect(0)
+    change = security.wrap_object(security.KeyChange(1, user, bytes(64)))
+    events = station.receive(fragments.encode(as_request(change)), 0)
+    assert events == [Unauthenticated(f"session keys of user {user}: {reason}")]
+
+
 def as_request(*objects: Objects) -> Fragment:
     return Fragment(Function.AUTHENTICATION_REQUEST, 0, b"".join(map(encode_one, objects)))
 
