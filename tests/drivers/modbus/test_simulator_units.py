@@ -207,3 +207,11 @@ def test_written_values_survive_any_reads_and_writes(
                 assert all(
                     model.get(at, register) == register for at, register in zip(span, registers, strict=True)
                 )
+
+
+def test_holding_or_releasing_an_unknown_tag_raises_key_error() -> None:
+    units = build_units('a: {at: "hr:0", type: uint16}', time=Time())
+    with pytest.raises(KeyError, match="d/b"):
+        units.hold("d/b", 1)
+    with pytest.raises(KeyError, match="d/b"):
+        units.release("d/b")

@@ -65,7 +65,10 @@ class Units:
         self._registers_of(name).release(name)
 
     def _registers_of(self, name: str) -> Registers:
-        return next(registers for registers in self.units.values() if name in registers.items)
+        for registers in self.units.values():
+            if name in registers.items:
+                return registers
+        raise KeyError(name)
 
 
 def make_units(
