@@ -38,9 +38,8 @@ _DRAIN_POLL_S: Final = 0.002
 _DRAIN_POLL_S_MAX: Final = 0.05  # longest drain poll interval, for slow links whose buffer is never empty
 # TCP_USER_TIMEOUT, tcp(7): detects a peer that disappeared without closing
 _UNACKNOWLEDGED_MS: Final = 20_000
-_SLOW_READER_TIMEOUT_MS: Final = (
-    600_000  # longer timeout for sessions with `moved`, since TCP_USER_TIMEOUT also disconnects slow readers
-)
+# longer for sessions with `on_send_progress`, since TCP_USER_TIMEOUT also disconnects slow readers
+_SLOW_READER_TIMEOUT_MS: Final = 600_000
 _UNSENT_MAX_BYTES: Final = 16_384  # limit on unsent data in the kernel, which urgent messages cannot overtake
 _TCP_NOTSENT_LOWAT: Final = 25  # linux/tcp.h; Python has no name for it
 
@@ -122,9 +121,11 @@ class Pump(asyncio.Protocol):
         self._owner = owner
         self._session = owner.session
         self._reports_drain = not getattr(owner.session, "ignores_sent", False)
-        # Optional `moved(now_ns)`: notifies a session with its own liveness check that its data is still
-        # being delivered.
-        self._moved: Callable[[int], None] | None = getattr(owner.session, "moved", None)
+        # Optional `on_send_progress(now_ns)`: notifies a session with its own liveness check that its data is
+        # still being delivered.
+        self._on_send_progress: Callable[[int], None] | None = getattr(
+            owner.session, "on_send_progress", None
+        )
         self._acknowledged_bytes = 0  # bytes acknowledged by the peer at the last check
         self._clock = clock
         self._loop = loop
@@ -246,9 +247,9 @@ class Pump(asyncio.Protocol):
         self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
         self._transport.set_write_buffer_limits(high=_WRITE_HIGH_BYTES, low=_WRITE_HIGH_BYTES // 4)  # type: ignore[union-attr]  # uvloop's transports only duck-type
         _enable_dead_peer_detection(
-            transport, _UNACKNOWLEDGED_MS if self._moved is None else _SLOW_READER_TIMEOUT_MS
+            transport, _UNACKNOWLEDGED_MS if self._on_send_progress is None else _SLOW_READER_TIMEOUT_MS
         )
-        if self._moved is not None:
+        if self._on_send_progress is not None:
             _limit_unsent(transport)
         transport_socket = transport.get_extra_info("socket")
         if transport_socket is not None:
@@ -444,8 +445,8 @@ class Pump(asyncio.Protocol):
         if self._transport is None:
             return
         try:
-            if self._moved is not None and self._has_moved():
-                self._moved(now_ns)
+            if self._on_send_progress is not None and self._has_moved():
+                self._on_send_progress(now_ns)
             events = self._session.on_deadline(now_ns)
             if events:
                 self._owner.link_events(events)

@@ -148,7 +148,7 @@ class SyncService(FlowService[SyncPlan]):
         self._pages: Final = ShadowPages(
             self._devices, commands, now_ms=self._now_ms, launch=launch, folders=self._folders
         )
-        self.commanded: Final = self._devices.on_command_result
+        self.on_command_result: Final = self._devices.on_command_result
         self._is_open = False
         self._to_acknowledge: list[Callable[[], None]] = []
         self._is_saving = False

@@ -258,7 +258,7 @@ class LineSession:
             raise RemoteProtocolError(f"no data received for {IDLE_TIMEOUT_NS / 1e9:g} s")
         return []
 
-    def on_progress(self, now_ns: int) -> None:
+    def on_send_progress(self, now_ns: int) -> None:
         """Extend the idle timeout when `Pump` reports that the peer is still reading, however slowly."""
         if self._last_received_ns is not None:
             self._last_received_ns = max(self._last_received_ns, now_ns - IDLE_TIMEOUT_NS // 2)
