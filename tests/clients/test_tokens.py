@@ -41,7 +41,7 @@ class ShiftedClock(SystemClock):
 
 @asynccontextmanager
 async def site() -> AsyncIterator[SimpleNamespace]:
-    """Yield a site with its `address`, `add(id, *rights)` to get a secret, and `ask` for administrator
+    """Yield a site with its `address`, `add(id, *rights)` to get a secret, and `request` for administrator
     requests.
     """
     engine, directory, clock = StoreEngine(), Directory(), ShiftedClock()
@@ -66,7 +66,7 @@ async def site() -> AsyncIterator[SimpleNamespace]:
         await copy.catch_up()
         return response
 
-    rig.ask = admin_request
+    rig.request = admin_request
     rig.add = lambda *what, **more: Member.add(rig, *what, **more)
     rig.address = f"127.0.0.1:{await server.start('127.0.0.1:0')}"
     try:
@@ -110,7 +110,7 @@ def test_compiled_clients_renew_their_tokens(language: str, tmp_path: Path) -> N
             rig.clock.ahead_s = 3600  # all existing tokens have expired
             assert await writer.write("recipes/2") == "recipes/2"
             assert (await writer.write("other")).lower() == "denied: mes may not write other"
-            assert (await rig.ask("DELETE", "/mes/secret"))[0] == 200
+            assert (await rig.request("DELETE", "/mes/secret"))[0] == 200
             assert "invalid application ID or secret" in await writer.write("recipes/3")
             await writer.stop()
 
@@ -124,7 +124,7 @@ async def test_revoked_application_is_denied() -> None:
         async with eg.AsyncClient(rig.address, application="mes", secret=secret) as client:
             await client.write("recipes/1", "")
             async with client.watch("recipes/") as changes:
-                assert (await rig.ask("DELETE", "/mes/secret"))[0] == 200
+                assert (await rig.request("DELETE", "/mes/secret"))[0] == 200
                 with pytest.raises(eg.Denied):
                     await anext(changes)
             with pytest.raises(eg.Denied, match="invalid application ID or secret"):

@@ -21,13 +21,13 @@ class Link:
         self.leader, self.is_lost = 0, False
         self.pump = SimpleNamespace(drop=lambda _reason: None)
 
-    async def request_each(self, requests: Any) -> list[Reply]:
+    async def request_many(self, requests: Any) -> list[Reply]:
         built = tuple(build(number) for number, build in enumerate(requests))
         self.asked.append(built)
         return [self.answers[request.what.key].pop(0) for request in built]
 
-    async def request(self, build: Any) -> Reply:
-        return (await self.request_each([build]))[0]
+    async def ask(self, build: Any) -> Reply:
+        return (await self.request_many([build]))[0]
 
 
 def test_unanswered_change_is_retried_with_the_same_serial() -> None:

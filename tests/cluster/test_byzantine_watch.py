@@ -32,7 +32,7 @@ class Liar:
         self._reply, self._is_signed = reply, is_signed
         self.requests = 0
 
-    async def request(self, make: Any) -> Reply:
+    async def ask(self, make: Any) -> Reply:
         request = make(0).what
         assert isinstance(request, Vouch)
         self.requests += 1
@@ -88,6 +88,6 @@ def test_member_with_instant_empty_responses_is_rate_limited() -> None:
         listening = asyncio.ensure_future(watch.listen(1))
         await asyncio.sleep(10)
         listening.cancel()
-        assert liar.requests <= 201
+        assert 0 < liar.requests <= 201
 
     run(go())

@@ -166,9 +166,9 @@ def test_all_other_gateways_update_if_the_failure_limit_is_high_enough(seed):
 @pytest.mark.parametrize(
     ("owner", "name", "mutant", "law"),
     [
-        (RolloutProgress, "has_capacity", lambda *_: True, "a stage begins before"),
+        (RolloutProgress, "has_capacity", lambda *_: True, "a stage began before"),
         (RolloutProgress, "_stop_at_too_many_failures", lambda *_: None, "after too many failures"),
-        (FleetState, "obstacle", lambda *_: "", "two members at once|while another is away"),
+        (FleetState, "start_blocker", lambda *_: "", "two members at once|while another is away"),
     ],
 )
 def test_each_invariant_detects_a_server_that_violates_it(monkeypatch, owner, name, mutant, law):

@@ -105,7 +105,7 @@ def test_file_is_written_through_and_fetched_once_by_another_cache(site, tmp_pat
 def test_queued_file_stays_on_disk_and_does_not_block_other_changes(site):
     async def go():
         async with site.cache(is_back=True) as cache:
-            await until(lambda: cache.trouble == "nobody is there")
+            await until(lambda: cache.last_error == "nobody is there")
             reference = await upload(cache, make_data(1))
             assert await cache.change(b"file", reference.line().encode()) == 0
             await cache.change(b"setpoint", b"1")
@@ -138,7 +138,7 @@ def test_older_queued_file_does_not_overwrite_a_newer_value(site):
 
     async def go():
         async with site.cache(is_back=True) as cache:
-            await until(lambda: cache.trouble == "nobody is there")
+            await until(lambda: cache.last_error == "nobody is there")
             reference = await upload(cache, make_data(1))
             await cache.change(b"key", reference.line().encode())
             await cache.change(b"key", b"newer")

@@ -452,6 +452,8 @@ def run(script: str, name: str) -> str:
         "paxos": partial(stage.start_with, PAXOS),
         "zab": partial(stage.start_with, ZAB),
         "run": stage.pass_time,
+        "beat": stage.send_heartbeat,
+        "settle": stage.deliver_all,
         "drop": stage.lose_messages,
         "lose-log": stage.lose,
         "snapshot-file": stage.snapshot_file,

@@ -247,7 +247,7 @@ def test_responses_from_non_members_are_ignored(dialect: Dialect) -> None:
 def test_nonsensical_messages_are_ignored(dialect: Dialect) -> None:
     stage, leader, (follower, _) = with_leader(dialect)
     before = audit_of(stage, leader)
-    read_request = (raft_messages if dialect is RAFT else zab_messages).AskRead(before.term, 7)
+    read_request = (raft_messages if dialect is RAFT else zab_messages).ReadIndexRequest(before.term, 7)
     for sender, message in ((follower, "what is this"), (leader, read_request)):
         send(stage, sender, leader, message)
         assert not stage.in_flight
@@ -347,7 +347,7 @@ def test_follower_read_completes_or_times_out_exactly_once(dialect: Dialect) -> 
     do(stage.lose_messages())
     do(stage.wait(700))
     assert f"{follower} refuses #8: the leader did not respond" in do(stage.tick(follower))
-    read_at = (raft_messages if dialect is RAFT else zab_messages).ReadAt
+    read_at = (raft_messages if dialect is RAFT else zab_messages).ReadIndexResponse
     strategy = stage.actors[follower].strategy
     strategy.step(leader, read_at(audit_of(stage, leader).term, 8, 1), stage.now_ns)
     assert not any(" reads " in line for line in do(stage.actors[follower].pump())), (
@@ -360,7 +360,7 @@ def test_follower_rejects_read_that_leader_rejects(dialect: Dialect) -> None:
     stage, leader, (follower, _) = with_leader(dialect)
     do(stage.read(follower, 7))
     actor = stage.actors[follower]
-    read_at = (raft_messages if dialect is RAFT else zab_messages).ReadAt
+    read_at = (raft_messages if dialect is RAFT else zab_messages).ReadIndexResponse
     actor.strategy.step(leader, read_at(audit_of(stage, leader).term, 7, 0), stage.now_ns)
     assert do(actor.pump()) == [f"{follower} refuses #7: the leader cannot serve the read now"]
 

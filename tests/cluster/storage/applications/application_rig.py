@@ -51,7 +51,7 @@ async def site() -> AsyncIterator[SimpleNamespace]:
             await rig.copy.catch_up()
             return response
 
-        rig.log_in, rig.ask, rig.judge, rig.directory = log_in, admin_request, authorizer, directory
+        rig.log_in, rig.request, rig.judge, rig.directory = log_in, admin_request, authorizer, directory
         try:
             yield rig
         finally:

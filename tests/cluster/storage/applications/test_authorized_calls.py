@@ -141,10 +141,10 @@ async def test_token_revoked_during_a_read_gives_an_error_not_an_empty_response(
 @pytest.mark.parametrize(
     ("change", "code"),
     [
-        (lambda member: member.ask("DELETE", "/mes/secret"), grpc.StatusCode.UNAUTHENTICATED),
-        (lambda member: member.ask("DELETE", "/mes"), grpc.StatusCode.UNAUTHENTICATED),
+        (lambda member: member.request("DELETE", "/mes/secret"), grpc.StatusCode.UNAUTHENTICATED),
+        (lambda member: member.request("DELETE", "/mes"), grpc.StatusCode.UNAUTHENTICATED),
         (
-            lambda member: member.ask("PATCH", "/mes", {"may": ["read b/*"]}),
+            lambda member: member.request("PATCH", "/mes", {"may": ["read b/*"]}),
             grpc.StatusCode.PERMISSION_DENIED,
         ),
         (lambda member: asyncio.sleep(0, member.clock.advance(600)), grpc.StatusCode.UNAUTHENTICATED),

@@ -72,7 +72,7 @@ async def test_watch_sends_only_readable_keys_and_ends_on_revocation() -> None:
             await rig.storage.Write(m.WriteRequest(write={"key": key, "value": b"2"}), metadata=everything)
         changes = [change async for update in _until_change(updates) for change in update.changes]
         assert [change.entry.address.key for change in changes] == ["a/1"]
-        await rig.ask("DELETE", "/mes/secret")
+        await rig.request("DELETE", "/mes/secret")
         began_s = asyncio.get_running_loop().time()
 
         async def rest() -> None:

@@ -122,7 +122,7 @@ def test_certificate_of_another_site_is_rejected(tmp_path) -> None:
         south.start_links(tasks, north=None)
         west.name = "north"  # claims to be north, with west's certificate
         west.start_links(tasks, south=address)
-        await until(lambda: "certificate" in west.lines.neighbours["south"].trouble)
+        await until(lambda: "certificate" in west.lines.neighbours["south"].last_error)
         with pytest.raises(
             SiteUnreachableError, match=r"certificate for site\.west, expected site\.north"
         ) as no:
