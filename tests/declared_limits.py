@@ -147,7 +147,7 @@ def limits_marked_in(source: str) -> Iterator[str]:
 
 
 @cache
-def tested_limits() -> frozenset[str]:
+def covered_limits() -> frozenset[str]:
     """Return the names of all limits that a test reaches."""
     sources = (path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
     return frozenset(name for source in sources if "@reaches(" in source for name in limits_marked_in(source))

@@ -10,10 +10,10 @@ from tests.declared_limits import (
     PACKAGES,
     ROOT,
     Declaration,
+    covered_limits,
     declarations,
     limits_marked_in,
     parse,
-    tested_limits,
     with_unit,
 )
 from tests.limits import LIMITS_PAGE, with_declared_limits
@@ -34,13 +34,13 @@ class Settings:
 
 
 def test_every_declared_limit_has_a_test_that_reaches_it() -> None:
-    assert sorted({limit.name for limit in declarations()} - tested_limits()) == [], (
+    assert sorted({limit.name for limit in declarations()} - covered_limits()) == [], (
         "mark a test with `@reaches`"
     )
 
 
 def test_every_limit_that_a_test_names_is_declared() -> None:
-    assert sorted(tested_limits() - {limit.name for limit in declarations()}) == []
+    assert sorted(covered_limits() - {limit.name for limit in declarations()}) == []
 
 
 def test_the_manual_has_the_current_table() -> None:

@@ -115,8 +115,7 @@ class FileExchange:
         while offset < reference.size:
             count = self._chunk_bytes.get(node, INITIAL_CHUNK_BYTES)
             data = await self._in_thread(
-                # mypy does not infer it
-                lambda at=offset, count=count: self._contents.read(reference.digest, at, count)  # type: ignore[misc]
+                lambda at=offset, count=count: self._contents.read(reference.digest, at, count)  # type: ignore[misc]  # mypy does not infer it
             )
             if not data:
                 raise StorageError(f"the local copy of content {reference.digest} is incomplete")
@@ -139,8 +138,7 @@ class FileExchange:
                     while content.size < reference.size and (
                         data := await self._pull(node, reference, content.size, lacking)
                     ):
-                        # as above
-                        await self._in_thread(lambda data=data: content.add(data))  # type: ignore[misc]
+                        await self._in_thread(lambda data=data: content.add(data))  # type: ignore[misc]  # as above
                 if content.size > before:
                     since_ns = self._clock.monotonic_ns()
                 elif len(lacking) == len(nodes) or (len(lacking) > len(nodes) // 2 and not content.size):

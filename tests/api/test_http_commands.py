@@ -30,10 +30,10 @@ class _Service:
         self.times = accepts_after_s, ends_after_s
         self.written = self.unwritten = 0
 
-    async def reject(self, *_: object, **__: object) -> None:
+    async def refuse(self, *_: object, **__: object) -> None:
         self.written += 1
 
-    def count_flood_rejection(self) -> None:
+    def flooded(self) -> None:
         self.unwritten += 1
 
     async def execute(

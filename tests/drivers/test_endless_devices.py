@@ -72,7 +72,7 @@ def test_stalled_dnp3_file_transfer_is_aborted() -> None:
     async def ask(_request: object) -> object:
         await asyncio.sleep(4)
         assert asyncio.get_running_loop().time() < end_s[0]
-        return SimpleNamespace(error_text=0)
+        return SimpleNamespace(rejection=0)
 
     async def scene() -> None:
         end_s.append(asyncio.get_running_loop().time() + 310)
@@ -80,7 +80,7 @@ def test_stalled_dnp3_file_transfer_is_aborted() -> None:
 
     lines: list[str] = []
     end_s: list[float] = []
-    session: Any = SimpleNamespace(client=SimpleNamespace(enqueue=ask), echo=lines.append)
+    session: Any = SimpleNamespace(client=SimpleNamespace(request=ask), echo=lines.append)
     run(scene())
     assert "too slow" in lines[0]
 
@@ -191,7 +191,7 @@ def board(respond: Callable[[Any], dict[str, object]]) -> Any:
     async def buffer_bytes() -> int:
         return 256
 
-    return SimpleNamespace(enqueue=ask, buffer_bytes=buffer_bytes)
+    return SimpleNamespace(request=ask, buffer_bytes=buffer_bytes)
 
 
 @reaches("gateway.core.transfer_time.LAG_S_MAX")

@@ -154,7 +154,7 @@ def test_board_with_a_key_accepts_firmware_only_with_that_key():
 def test_firmware_that_hangs_is_rolled_back():
     async def work(board, _agent):
         new = update(board, image(2, 0, 0))
-        new._on_event = lambda text: (
+        new._on_progress = lambda text: (
             text.endswith("on probation") and simulation.set_fault("hang", is_there=True)
         )
         with pytest.raises(

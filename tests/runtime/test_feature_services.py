@@ -67,7 +67,7 @@ class Counter(%s):
     async def start(self, section): self.count = section.start
     async def reload(self, section): self.count = section.start; return True
     async def stop(self): pass
-    def hear(self, message): self.count += 1; message.acknowledge()
+    def on_message(self, message): self.count += 1; message.acknowledge()
     def status(self): return {"count": self.count}
     def health(self): return ServiceHealth(warnings=(f"has counted {self.count}",))
     def components(self): return [Component(kind=ComponentKind.TASK, name="counting")]

@@ -312,7 +312,7 @@ def test_flow_service_starts_together_with_the_hub(site: Site, monkeypatch: pyte
 def test_a_call_that_ignores_cancellation_still_times_out(
     method: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    for name in ("STOP_TIMEOUT_S", "INSTALLED_START_S", "CLEANUP_S"):
+    for name in ("STOP_S", "INSTALLED_START_S", "CLEANUP_S"):
         monkeypatch.setattr(f"gateway.runtime.attached_service.{name}", 0.02)
     events = []
 

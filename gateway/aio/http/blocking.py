@@ -75,8 +75,7 @@ class BoundedHttp(http.client.HTTPConnection):
             framing_bytes=HEADER_BYTES + bytes_max // 4,
             bytes_per_s_min=bytes_per_s_min,
         )
-        # it is only called
-        self.response_class = partial(_Response, self.exchange)  # type: ignore[assignment]
+        self.response_class = partial(_Response, self.exchange)  # type: ignore[assignment]  # it is only called
         self._tls: Final = context
         self._tls_session: Final = tls_session
         self._receive_buffer_bytes: Final = receive_buffer_bytes

@@ -142,8 +142,8 @@ def test_silence_in_mid_response_marks_all_points_comm_lost(
         ) -> list[Objects] | Indications:
             if group == 60:  # the first fragment is in flight; the next ones wait for a CONFIRM
                 integrity_polls.append(loop.time())
-                loop.call_later(0.0005, setattr, rig.far, "is_deaf", True)
-                loop.call_later(silence_s, setattr, rig.far, "is_deaf", False)
+                loop.call_later(0.0005, setattr, rig.far, "is_unresponsive", True)
+                loop.call_later(silence_s, setattr, rig.far, "is_unresponsive", False)
             return read(group, variation, indexes)
 
         station.plant.read = interrupted  # type: ignore[method-assign]  # for this test

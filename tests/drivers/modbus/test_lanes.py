@@ -42,7 +42,7 @@ def test_unlike_is_set_exactly_when_every_value_changed(kind, order, scale, data
     scans = data.draw(st.lists(st.lists(register, min_size=size // 2, max_size=size // 2), min_size=2))
     for registers in scans:
         before, raw = read.values, read.raw
-        read.take(b"".join(registers))
+        read.decode_response(b"".join(registers))
         if read.raw == raw:
             continue
         differs = bool(before) and all(new != old for new, old in zip(read.values, before, strict=True))
@@ -52,16 +52,16 @@ def test_unlike_is_set_exactly_when_every_value_changed(kind, order, scale, data
 
 def test_unlike_is_unset_after_a_failure_or_a_bad_value():
     read, _size = block_of(fields_of(DataType.UINT16, 2, invalid=(0xFFFF,)))
-    read.take(b"\0\1\0\2")
-    read.take(b"\0\3\xff\xff")
+    read.decode_response(b"\0\1\0\2")
+    read.decode_response(b"\0\3\xff\xff")
     assert read.unlike is None
-    read.take(b"\0\4\0\5")
+    read.decode_response(b"\0\4\0\5")
     assert read.unlike is None
-    read.take(b"\0\6\0\7")
+    read.decode_response(b"\0\6\0\7")
     assert read.unlike == (4, 5)
     read.fail(2 << 16)
     assert read.unlike is None
-    read.take(b"\0\1\0\1")
+    read.decode_response(b"\0\1\0\1")
     assert read.unlike is None
 
 

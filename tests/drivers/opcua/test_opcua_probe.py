@@ -126,7 +126,7 @@ class SlowDevice:
 
     values = iter([1.0, 1.0, 1.0, 2.5])
 
-    async def send(self, request: Any) -> Any:
+    async def request(self, request: Any) -> Any:
         if isinstance(request, structures.WriteRequest):
             return structures.WriteResponse(results=[0])
         value = DataValue(Variant(BuiltInType.DOUBLE, next(self.values)))

@@ -324,7 +324,7 @@ def call(client, method, subscription, kind=BuiltInType.UINT32):
     method_request = structures.CallMethodRequest(
         object_id=SERVER, method_id=method, input_arguments=[Variant(kind, subscription)]
     )
-    (result,) = client.send_request(structures.CallRequest(methods_to_call=[method_request])).results
+    (result,) = client.call_service(structures.CallRequest(methods_to_call=[method_request])).results
     return result
 
 

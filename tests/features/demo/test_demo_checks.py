@@ -116,13 +116,13 @@ def test_setpoint_round_trip() -> None:
     trip.acknowledge("verified", at_ms=23)
     assert write_back.step is Step.ANSWERED
     assert not write_back.is_verified
-    trip.hear("boiler/setpoint", {"v": 65.0}, at_ms=500)
+    trip.receive("boiler/setpoint", {"v": 65.0}, at_ms=500)
     assert write_back.step is Step.ANSWERED, "the old value is not the new one"
-    trip.hear("boiler/setpoint", {"v": 75.0}, at_ms=812)
+    trip.receive("boiler/setpoint", {"v": 75.0}, at_ms=812)
     assert write_back.step is Step.RETURNED
-    trip.hear("boiler/water_temp", {"v": 64.0}, at_ms=900)
+    trip.receive("boiler/water_temp", {"v": 64.0}, at_ms=900)
     assert write_back.step is Step.RETURNED, "away from the set-point is not towards it"
-    trip.hear("boiler/water_temp", {"v": 65.6}, at_ms=4000)
+    trip.receive("boiler/water_temp", {"v": 65.6}, at_ms=4000)
     assert write_back.step is Step.MOVED
     assert write_back.describe() == "set-point 75.0 °C verified 23 ms, back 812 ms, water 65.0 to 65.6 °C"
 

@@ -47,7 +47,7 @@ async def main(journal, where, is_first):
         await asyncio.sleep(0.01)
     task.cancel()
     await asyncio.wait([task])
-    aside = service.store.refused("lab")
+    aside = service.store.dead_letter_queue("lab")
     notes = await service.query_catalogue(lambda _: [found.stored.note for found in aside.each_waiting()])
     print(service.status()[0].delivered, *notes)
     await service.stop()

@@ -28,7 +28,7 @@ class Rig:
         self.path = path
         self.now_ms = 1_000 if before is None else before.now_ms
         self.cloud = Shadow("cloud", self._now_ms, rule) if before is None else before.cloud
-        saved = SavedSide(State(site="gw/1")) if before is None else before.folder.side.saved()
+        saved = SavedSide(State(site="gw/1")) if before is None else before.folder.side.to_saved()
         self.folder = SharedFolder(
             path,
             PeerSync(saved, new_site=lambda: "gw/2"),

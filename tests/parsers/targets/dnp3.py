@@ -55,7 +55,7 @@ def _record_traffic(wanted_direction: str, *, is_secure: bool) -> list[bytes]:
 
 def application(make: Callable[..., Any], data: bytes, *, is_secure: bool) -> None:
     session = make(is_secure=is_secure)
-    session.connected(0)
+    session.on_connect(0)
     if make is master:
         for request in REQUESTS:
             session.submit(request, token=0)

@@ -27,7 +27,7 @@ from gateway.core.errors import LinkError
 from tests.drivers.opcua.attached import Clock
 from tests.parsers.entry import Entry, join_chunks, split_chunks
 
-COVERS = tuple(f"drivers/s7/{name}.py" for name in ("iso", "client", "refusal", "mode", "scanning", "blocks"))
+COVERS = tuple(f"drivers/s7/{name}.py" for name in ("iso", "client", "errors", "mode", "scanning", "blocks"))
 CONFIRM = bytes.fromhex("0300000e 09d0 0001 0001 00 c00107")  # packets of 128 bytes
 VARIABLES = [
     *(Variable(Area.DATA_BLOCK, 1, 0, 0, kind, 6 * (kind == "string")) for kind in CODES),

@@ -41,7 +41,7 @@ def count_items(value: Any) -> int:
 def test_the_size_of_a_slice_does_not_matter(value: Any, indent: int | None) -> None:
     data = json.dumps(value, indent=indent).encode()
     for size in (1, 2, 3, 7, 20, 1000):
-        with patch.multiple(large_json, SLICE_BYTES=size, WHOLE_BYTES_MAX=0):
+        with patch.multiple(large_json, SLICE_BYTES=size, SINGLE_CALL_BYTES_MAX=0):
             assert decode_in_slices(data, msgspec.json.decode) == value
             assert sum(count_values(data)) == count_items(value)
 

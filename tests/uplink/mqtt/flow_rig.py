@@ -45,7 +45,7 @@ class FakeEndpoint:
     def drop(self, reason: str) -> None:
         self.dropped.append(reason)
 
-    async def keep(self, owner: object) -> None:
+    async def keep_connected(self, owner: object) -> None:
         await asyncio.Event().wait()
 
 
