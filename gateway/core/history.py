@@ -50,6 +50,8 @@ class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     wanted: PointPredicate
+    # False only if `wanted` selects no tag of the device, so that its layouts need not be read
+    wanted_device: Callable[[str], bool] | None = None
     from_ns: int
     to_ns: int
     every_ns: int | None = None
@@ -58,6 +60,7 @@ class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):
     limit: int = 1000  # rows of a page, 1 to `LIMIT_MAX`
     after: str = ""  # cursor: `Page.after` of the previous page
     recorded_from_ns: int = 0  # earliest recording time by the gateway's clock; applies to raw values
+    may_widen_spans: bool = False  # use whole hours where only hourly aggregates are kept; see `Page.widened`
     own_ns: Mapping[str, tuple[int, int]] = {}
     """Per-device time ranges for aggregates that start later or end earlier, within the first and the last
     span.
@@ -79,3 +82,4 @@ class Page(msgspec.Struct, frozen=True, kw_only=True):
 
     rows: Sequence[Sample | Gap | Bucket]
     after: str
+    widened: HistoryQuery | None = None  # the query that was answered, if its spans had to be changed

@@ -7,6 +7,7 @@ from __future__ import annotations
 import itertools
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator, Mapping
+from functools import partial
 from types import MappingProxyType
 from typing import Final, TypeAlias
 
@@ -17,9 +18,11 @@ from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.buckets import LONG_AGO_NS, STEP_NS, Spans, Track, is_late
 from gateway.pipeline.journal.carried_values import last_values
+from gateway.pipeline.journal.columnar.scan import HourlyUse, LostSeries, Series, SeriesItem
+from gateway.pipeline.journal.columnar.series_feed import feed_series
 from gateway.pipeline.journal.distinct import DuplicateFilter
-from gateway.pipeline.journal.lane_scan import LaneScan, Part
-from gateway.pipeline.journal.parts import IndexedSegments, parts_before, parts_spanning
+from gateway.pipeline.journal.lane_scan import LaneScan
+from gateway.pipeline.journal.parts import IndexedSegments, Part, parts_before, parts_spanning
 from gateway.pipeline.journal.query_cache import LastValues, QueryCache
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
@@ -87,55 +90,83 @@ class LaneAggregation:
             track.since_ns = LONG_AGO_NS
         if epoch is not None:
             self._start_tracking(initial)
-        distinct = DuplicateFilter()
-        for item in read_parts(self._scan, self._parts, spans.to_ns):
+        distinct, track_for = DuplicateFilter(), partial(self._track_for, tracks, lane_tracks)
+        for item in self._read(tracks):
             if item is None:
                 yield
-                continue
-            if self._last is not None:
-                self._track_last_values(item, epoch or 0)
-            if isinstance(item, Gap):
-                for track in lane_tracks.values():
-                    track.hold_until(item.from_ns)
-                continue
-            for row in distinct.filter(item):
-                if isinstance(row, Gap):
+            elif isinstance(item, Series):
+                self._last = None  # the next page finds its initial values quickly in columnar segments
+                feed_series(item, distinct, track_for)
+            elif isinstance(item, LostSeries):
+                self._last = None
+                lost = (lane_tracks.get(point.name) for _, point in item.columns)
+                self._end_values(filter(None, lost), item.from_ns)
+            else:
+                if self._last is not None:
+                    self._track_last_values(item, epoch or 0)
+                if isinstance(item, Gap):
+                    self._end_values(lane_tracks.values(), item.from_ns)
                     continue
-                name = row.point.name
-                point_track = tracks.get(name)
-                if point_track is None:
-                    point_track = tracks[name] = self._new_track(row.point)
-                    point_track.since_ns = self._low_ns(row.key[:2])
-                elif name not in lane_tracks:
-                    point_track.since_ns = min(point_track.since_ns, self._low_ns(row.key[:2]))
-                lane_tracks[name] = point_track
-                if point_track.held is not None and point_track.held.key[0] != row.key[0]:
-                    point_track.hold_until(run_end_ns(point_track.held, runs))
-                point_track.add_sample(row)
+                for sample in item:
+                    if distinct.is_new(sample):
+                        track_for(sample).add_sample(sample)
         if self._last is not None and self._parts:
             self._cache_last_values(self._parts[-1], epoch or 0)
         yield from self._look_ahead(lane_tracks)
 
+    def _read(self, tracks: Mapping[str, Track]) -> Iterator[SeriesItem]:
+        if self._functions:  # they need every sample
+            yield from read_parts(self._scan, self._parts, self._spans.to_ns)
+            return
+        hourly = None if self._own_ns else HourlyUse(self._spans, tracks)
+        for part in self._parts:
+            yield from self._scan.read_series(part, hourly)
+        yield self._scan.end(self._spans.to_ns)
+
+    def _track_for(self, tracks: dict[str, Track], lane_tracks: dict[str, Track], sample: Sample) -> Track:
+        """Return the track to add a sample to, after ending its value from an earlier run."""
+        name = sample.point.name
+        track = tracks.get(name)
+        if track is None:
+            track = tracks[name] = self._new_track(sample.point)
+            track.since_ns = self._low_ns(sample.key[:2])
+        elif name not in lane_tracks:
+            track.since_ns = min(track.since_ns, self._low_ns(sample.key[:2]))
+        lane_tracks[name] = track
+        if track.held is not None and track.held.key[0] != sample.key[0]:
+            track.hold_until(run_end_ns(track.held, self._runs))
+        return track
+
+    def _end_values(self, tracks: Iterable[Track], at_ns: int) -> None:
+        """End the current values where damage starts, or with their run if that ended earlier."""
+        for track in tracks:
+            if track.held is not None:
+                track.hold_until(min(at_ns, run_end_ns(track.held, self._runs)))
+
     def _look_ahead(self, tracks: Mapping[str, Track]) -> Generator[None, None, None]:
         """Read the chunk after the spans if a pause precedes it: the clock may have skipped that time."""
-        to_ns, waiting = self._spans.to_ns, dict(tracks)
-        chunks = [
-            (segment, segment_index, at)
-            for segment, segment_index in self._segments
-            for at in range(len(segment_index.chunks))
-        ]
+        to_ns = self._spans.to_ns
         highest_ns = LONG_AGO_NS
-        for segment, segment_index, at in chunks:
-            chunk = segment_index.chunks[at]
-            if chunk.low_ns >= to_ns and highest_ns + STEP_NS < chunk.low_ns and highest_ns < to_ns:
-                for item in self._scan.read(Part(segment, segment_index, at, at + 1)):
-                    for sample in item if isinstance(item, list) else ():
-                        track = waiting.pop(sample.point.name, None)
-                        if track is not None and track.held is not None and track.held.key < sample.key:
-                            track.look_ahead(sample)
-                    yield
-                return
-            highest_ns = max(highest_ns, chunk.high_ns)
+        for segment, segment_index in self._segments:
+            if (high_ns := segment_index.bounds()[1]) < to_ns:
+                highest_ns = max(highest_ns, high_ns)
+                continue
+            for at, chunk in enumerate(segment_index.chunks):
+                if highest_ns >= to_ns:
+                    return
+                if chunk.low_ns >= to_ns and highest_ns + STEP_NS < chunk.low_ns:
+                    yield from self._peek(Part(segment, segment_index, at, at + 1), dict(tracks))
+                    return
+                highest_ns = max(highest_ns, chunk.high_ns)
+
+    def _peek(self, part: Part, waiting: dict[str, Track]) -> Generator[None, None, None]:
+        """Show each track the first sample of its point in a part."""
+        for item in self._scan.read(part):
+            for sample in item if isinstance(item, list) else ():
+                track = waiting.pop(sample.point.name, None)
+                if track is not None and track.held is not None and track.held.key < sample.key:
+                    track.look_ahead(sample)
+            yield
 
     def _find_carried(self, tracks: dict[str, Track]) -> Generator[None, None, None]:
         """Find the values that `delta` and `starts` continue from, if one of them is requested."""

@@ -103,12 +103,12 @@ class Boots:
             pairs = zip(quality, doubtful, strict=True)
             batch.time_quality = tuple(
                 [
-                    _corrected_quality(row_quality) if is_doubtful else row_quality
+                    corrected_quality(row_quality) if is_doubtful else row_quality
                     for row_quality, is_doubtful in pairs
                 ]
             )
         else:
-            batch.time_quality = _corrected_quality(quality)
+            batch.time_quality = corrected_quality(quality)
             if source is not None:  # the start of a span, by the gateway's clock
                 by_ns = batch.dated_ns - batch.received_ns
                 if isinstance(source, int):
@@ -117,5 +117,6 @@ class Boots:
                     batch.source_time_ns = tuple([None if time is None else time + by_ns for time in source])
 
 
-def _corrected_quality(quality: Quality) -> Quality:
+def corrected_quality(quality: Quality) -> Quality:
+    """Return the quality of a timestamp after its correction."""
     return quality & ~CLOCK_NOT_SYNCHRONISED | DATED_LATER

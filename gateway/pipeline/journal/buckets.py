@@ -9,6 +9,7 @@ of `gateway/core/time_functions.py`.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final
@@ -21,7 +22,7 @@ from gateway.core.point import Point, Value
 from gateway.core.samples import Sample
 from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
 from gateway.pipeline.journal.span_grid import Spans
-from gateway.pipeline.journal.span_summary import Summary, is_outage, is_usable, to_number
+from gateway.pipeline.journal.span_summary import Run, Summary, is_outage, is_usable, to_number
 
 __all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "is_late"]
 
@@ -138,6 +139,19 @@ class Track:
                 self._hold(self._later, current, end_ns, sample)
         self._record(self._later, sample, is_late=False)
         self.held = sample
+
+    def add_run(self, run: Run, last: Sample) -> None:
+        """Add a run that starts with the current sample and ends with `last`. The track has no functions."""
+        spans, times = self._spans, run.times_ns
+        current = max(0, bisect_left(times, spans.from_ns) - 1)
+        start_ns = max(times[0], spans.from_ns)
+        while current + 1 < len(times) and start_ns < spans.to_ns:
+            summary = self._summary_at(self._later, start_ns)
+            end_ns = self._span[2]
+            stop = bisect_left(times, end_ns, current + 1)
+            summary.add_run(run, current, stop, start_ns, min(end_ns, times[-1]))
+            current, start_ns = stop - 1, end_ns
+        self.held = last
 
     def hold_until(self, end_ns: int) -> None:
         """End the current value at `end_ns`. The point is unknown from then until the next sample."""

@@ -8,7 +8,8 @@ from typing import Final
 
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.buckets import is_late
-from gateway.pipeline.journal.lane_scan import LaneScan, Part
+from gateway.pipeline.journal.lane_scan import LaneScan
+from gateway.pipeline.journal.parts import Part
 from gateway.pipeline.journal.span_summary import is_usable, to_number
 
 BYTES_MAX: Final = 8 << 20  # read limit; otherwise a constant tag would make each page read everything

@@ -20,7 +20,14 @@ from gateway.core.point import Layout, Point, TemplatePoints, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.disk.record import Entry, Position
 from gateway.pipeline.journal.boots import Boot
-from gateway.pipeline.journal.segment_index import SegmentIndex, Span, UndatedTimes, span_and_undated_times
+from gateway.pipeline.journal.segment_index import (
+    Chunk,
+    Columnar,
+    SegmentIndex,
+    Span,
+    UndatedTimes,
+    span_and_undated_times,
+)
 
 
 class RecordType(enum.IntEnum):
@@ -32,6 +39,8 @@ class RecordType(enum.IntEnum):
     LAYOUT = 4  # id → device, scan, attributes, points, configuration version
     BATCH = 5
     BOOTS = 6  # the machine's boots and their anchors to the synchronised clock
+    COLUMNS = 7  # a part of a columnar segment
+    METADATA = 8  # a copy of a columnar segment's footer metadata, without which it cannot be read
 
 
 class EpochRecord(msgspec.Struct, array_like=True, frozen=True):
@@ -84,6 +93,7 @@ class SegmentMetadata(msgspec.Struct, array_like=True, frozen=True):
     counts: dict[str, int]
     places: SegmentIndex | None = None  # None in segments sealed by older versions
     thinned: dict[str, int] = {}  # thinning factor by stream: one in this many values was kept
+    columnar: Columnar | None = None  # None in a row segment
 
 
 class StoredBatch(msgspec.Struct, array_like=True, gc=False):
@@ -149,6 +159,18 @@ class _StoredLayout(msgspec.Struct, array_like=True, frozen=True):
     points: tuple[Point, ...]
 
 
+class _PointName(msgspec.Struct, gc=False):
+    device: str
+    tag: str
+
+
+class _LayoutNames(msgspec.Struct, array_like=True, gc=False):
+    device: str
+    scan: str
+    attributes: msgspec.Raw
+    points: list[_PointName]
+
+
 class _LayoutOfStructures(msgspec.Struct, array_like=True, frozen=True):
     device: str
     scan: str
@@ -172,6 +194,8 @@ LAYOUT_ID_BYTES: Final = 4
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_times: Final = msgspec.msgpack.Decoder(_StoredTimes).decode
 _decode_layout: Final = msgspec.msgpack.Decoder(_StoredLayout).decode
+_decode_names: Final = msgspec.msgpack.Decoder(_LayoutNames).decode
+_decode_chunks: Final = msgspec.msgpack.Decoder(tuple[Chunk, ...]).decode
 _decode_structures: Final = msgspec.msgpack.Decoder(_LayoutOfStructures).decode
 _decode_definition: Final = msgspec.msgpack.Decoder(_Definition).decode
 _decode_epoch: Final = msgspec.msgpack.Decoder(EpochRecord).decode
@@ -261,6 +285,25 @@ def decode_batch(entry: Entry, layout: Layout) -> Batch:
     )
 
 
+def decode_stored_batch(body: bytes) -> StoredBatch:
+    """Decode a batch without its layout. Raises the same errors as `decode_batch`."""
+    return _decode_batch(memoryview(body)[LAYOUT_ID_BYTES:])
+
+
+def encode_values(values: Sequence[Value]) -> bytes:
+    """Encode values of any type."""
+    try:
+        return _encode(values)
+    except (OverflowError, UnicodeEncodeError):
+        return _encode([_storable(value) for value in values])
+
+
+def decode_values(data: bytes) -> list[Value]:
+    """Decode the result of `encode_values`."""
+    values: list[Value] = _decode_pairs(data)
+    return values
+
+
 def batch_times(entry: Entry) -> tuple[Span, UndatedTimes | None]:
     """Return the time range of a batch's values, and the times that came from an unsynchronised clock.
 
@@ -322,6 +365,16 @@ def layout_content(layout: Layout) -> bytes:
     return _encode(_StoredLayout(layout.device, layout.scan, attributes, points))
 
 
+def layout_devices(content: bytes) -> tuple[str, ...]:
+    """Return the devices of an encoded layout's points. Raises `msgspec.DecodeError`."""
+    return tuple(dict.fromkeys([point.device for point in _decode_names(content).points]))
+
+
+def layout_names(content: bytes) -> frozenset[str]:
+    """Return `device/tag` of an encoded layout's points. Raises `msgspec.DecodeError`."""
+    return frozenset([f"{point.device}/{point.tag}" for point in _decode_names(content).points])
+
+
 def encode_definition(content: bytes, config_version: str) -> tuple[bytes, bytes]:
     """Return the layout ID and the body of a layout definition record."""
     definition = _encode(_Definition(config_version, content))
@@ -374,6 +427,16 @@ def decode_boots(body: bytes) -> BootsRecord:
 def decode_segment(body: bytes) -> SegmentMetadata:
     """Decode the metadata of a segment footer. Raises `msgspec.DecodeError` if it is invalid."""
     return _decode_segment(body)
+
+
+def encode_chunks(chunks: Sequence[Chunk]) -> bytes:
+    """Encode `Columnar.chunks`."""
+    return _encode(chunks)
+
+
+def decode_chunks(data: bytes) -> tuple[Chunk, ...]:
+    """Decode `Columnar.chunks`. Raises `msgspec.DecodeError` if they are invalid."""
+    return _decode_chunks(data)
 
 
 RECONSTRUCTED_MAX: Final = 1024

@@ -34,10 +34,13 @@ class DuplicateFilter:
         if item and (step := self._step(item[0])) is not None:
             yield step
         for sample in item:
-            if not sample.monotonic_ns or self._is_new(sample):
+            if self.is_new(sample):
                 yield sample
 
-    def _is_new(self, sample: Sample) -> bool:
+    def is_new(self, sample: Sample) -> bool:
+        """Remember a sample, and return whether it is not a duplicate."""
+        if not sample.monotonic_ns:
+            return True
         moment = (sample.key[0], sample.monotonic_ns, sample.received_ns)
         last = self._last.get(sample.point.name)
         if last is None or last[0] != moment:

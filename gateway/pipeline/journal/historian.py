@@ -11,6 +11,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.errors import GatewayError, StorageError
+from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, HistoryQuery, Page
 from gateway.core.point import Point, ValueType
 from gateway.core.samples import Gap, Key, Sample
@@ -28,8 +29,13 @@ from gateway.pipeline.journal.aggregation import (
 )
 from gateway.pipeline.journal.boots import Boot
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.journal.codec import Layouts
 from gateway.pipeline.journal.distinct import DuplicateFilter
+from gateway.pipeline.journal.expired_values import (
+    expired_until_ns,
+    hourly_spans,
+    with_values,
+    without_expired_range,
+)
 from gateway.pipeline.journal.lane_index import DECODED_MAX
 from gateway.pipeline.journal.lane_scan import HistoryLane, LaneScan, SegmentGoneError
 from gateway.pipeline.journal.parts import (
@@ -84,7 +90,6 @@ class Historian:
         self._lanes = lanes
         self._filesystem = filesystem
         self._report = report
-        self._layouts = Layouts()  # a separate instance, because the journal's belongs to other threads
         self._query_caches = QueryCaches()
         self._corrected_indexes: OrderedDict[
             tuple[str, int], tuple[SegmentIndex, tuple[Boot, ...], SegmentIndex]
@@ -117,9 +122,7 @@ class Historian:
         return LaneScan(
             lane,
             filesystem=self._filesystem,
-            layouts=self._layouts,
-            wanted=query.wanted,
-            picks=self._query_caches.for_selection(query.wanted).picks,
+            selection=self._query_caches.for_query(query).selection,
             report=self._report,
             recorded_from_ns=query.recorded_from_ns,
         )
@@ -133,7 +136,7 @@ class Historian:
         scans = [self._scan(lane, query) for lane in self._lanes]
         sources: list[Iterator[Item | None]] = [iter(downtime_gaps(merged_runs(segments_by_lane.values())))]
         for lane, scan in zip(self._lanes, scans, strict=True):
-            recent = recorded_since(segments_by_lane[lane.name], query.recorded_from_ns)
+            recent = recorded_since(with_values(segments_by_lane[lane.name]), query.recorded_from_ns)
             parts = parts_with_values(recent, low, high, after[:2])
             sources.append(read_parts(scan, parts, min(high, now.wall_ns)))
         rows: list[Sample | Gap] = []
@@ -161,6 +164,32 @@ class Historian:
         every_ns = query.every_ns
         if every_ns is None or every_ns <= 0:
             raise HistoryError("every: expected a duration above 0")
+        segments_by_lane = yield from self._indexed_segments()
+        expired_ns = expired_until_ns(segments_by_lane.values(), query) if query.may_widen_spans else None
+        if expired_ns is None:
+            segments_by_lane = {
+                name: without_expired_range(lane, query) for name, lane in segments_by_lane.items()
+            }
+            return (yield from self._aggregate(query, now, every_ns, segments_by_lane))
+        if query.functions:
+            raise HistoryError(
+                f"with: found {query.functions[0]}, which needs the recorded values, but before "
+                f"{rfc3339(expired_ns)} only hourly aggregates are kept: start later, or omit with"
+            )
+        spans = hourly_spans(Spans(query.from_ns, query.to_ns, every_ns, query.calendar), expired_ns)
+        widened = msgspec.structs.replace(
+            query, from_ns=spans.from_ns, to_ns=spans.to_ns, every_ns=spans.every_ns, calendar=spans.calendar
+        )
+        page = yield from self._aggregate(widened, now, spans.every_ns, segments_by_lane)
+        return Page(rows=page.rows, after=page.after, widened=None if widened == query else widened)
+
+    def _aggregate(
+        self,
+        query: HistoryQuery,
+        now: RunningEpoch,
+        every_ns: int,
+        segments_by_lane: dict[str, IndexedSegments],
+    ) -> Pages:
         from_ns = query.from_ns
         if query.after:
             from_ns = _time(query.after)
@@ -172,12 +201,11 @@ class Historian:
                 raise HistoryError(
                     f"after: found {query.after!r}, expected the value from the previous response"
                 )
-        findings = self._query_caches.for_selection(query.wanted)
+        findings = self._query_caches.for_query(query)
         key = PageKey(query.after, query.to_ns, every_ns, query.functions, query.limit, query.calendar)
         ready = findings.page(key, now.wall_ns)
         if ready is not None:
             return Page(rows=ready[0], after=ready[1])
-        segments_by_lane = yield from self._indexed_segments()
         all_spans = Spans(from_ns, query.to_ns, every_ns, query.calendar)
         scans = {lane.name: self._scan(lane, query) for lane in self._lanes}
         names: set[str] = set()

@@ -37,6 +37,8 @@ class RecoveredState:
                 counts = self.counts[segment.index] = Counter()
             counts[entry.stream] += 1
             return
+        if entry.type == RecordType.METADATA:  # scanned, so the footer is damaged
+            segment.note = entry.body
         try:
             self._control(entry)
         except (msgspec.DecodeError, ValueError):
@@ -96,3 +98,9 @@ def segment_metadata(segment: Segment) -> codec.SegmentMetadata | None:
         return codec.decode_segment(segment.note) if segment.note else None
     except msgspec.DecodeError:
         return None
+
+
+def is_columnar(segment: Segment) -> bool:
+    """Return whether a segment has been compacted, so that only history queries can read it."""
+    metadata = segment_metadata(segment)
+    return metadata is not None and metadata.columnar is not None

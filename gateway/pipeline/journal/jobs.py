@@ -16,7 +16,7 @@ T = TypeVar("T")
 class WriteMode(enum.Enum):
     """The thread on which file I/O runs."""
 
-    THREAD = "thread"  # one thread per lane, and another while a backlog is thinned
+    THREAD = "thread"  # one thread per lane, and another for each running job
     CALLER = "caller"  # the caller of `commit`; for tests and virtual time
 
 
@@ -29,6 +29,11 @@ class Jobs:
         self._waiting: deque[Callable[[], None]] = deque()
         self._threads: list[threading.Thread] = []
         self._is_closing = False
+
+    @property
+    def has_threads(self) -> bool:
+        """Whether jobs run in the background, and not within `step`."""
+        return self._writing is WriteMode.THREAD
 
     def is_closing(self) -> bool:
         """Return whether jobs that can be repeated later should stop now. Thread-safe."""
@@ -52,7 +57,7 @@ class Jobs:
             self._waiting.append(run)
             return
         self._threads = [thread for thread in self._threads if thread.is_alive()]
-        thread = threading.Thread(target=run, name="journal-thin", daemon=True)
+        thread = threading.Thread(target=run, name="journal-job", daemon=True)
         self._threads.append(thread)
         thread.start()
 

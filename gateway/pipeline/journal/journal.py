@@ -23,6 +23,8 @@ from gateway.disk.writer import Group, Notify, State
 from gateway.pipeline.journal.acknowledged import Range
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.codec import RECONSTRUCTED_MAX, Layouts
+from gateway.pipeline.journal.columnar.policy import HistoryLimits
+from gateway.pipeline.journal.columnar.scheduler import Compactor
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.historian import Historian
 from gateway.pipeline.journal.jobs import Jobs, WriteMode
@@ -30,7 +32,7 @@ from gateway.pipeline.journal.lane import Lane, StreamBatch
 from gateway.pipeline.journal.lane_recovery import LaneRecovery
 from gateway.pipeline.journal.lane_scan import HistoryLane
 from gateway.pipeline.journal.reader import Reader
-from gateway.pipeline.journal.retention import ReferencedFiles, Retention
+from gateway.pipeline.journal.retention import ReferencedFiles, Retention, RetentionStats
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.journal.stats import JournalStats, lane_stats
 
@@ -126,6 +128,7 @@ class Journal:
         for lane in self._each_lane:
             lane.log.writer.on_failure = on_failure
         self.retention: Retention | None = None
+        self.compactor: Compactor | None = None
         self._referenced_files = beside
         self.set_history_limits(keep_ns=history_keep_ns, max_bytes=history_max_bytes)
         self._quarantine_lock = threading.Lock()
@@ -361,6 +364,8 @@ class Journal:
                 lane.maintain()
         if self.retention is not None and self.failure is None:
             self.retention.enforce()
+            if self.compactor is not None:
+                self.compactor.maintain()
 
     def set_history_limits(self, *, keep_ns: int, max_bytes: int) -> None:
         """Change `history_keep_ns` and `history_max_bytes`, also while the journal is open."""
@@ -379,6 +384,26 @@ class Journal:
                 beside=self._referenced_files,
             )
             self.retention.attach(self._each_lane)
+
+    def compact_history(self, limits: HistoryLimits, *, is_allowed: Callable[[], bool]) -> None:
+        """Keep history within `limits`, and compact delivered segments while `is_allowed()`.
+
+        Only the historian can read a compacted segment; a `Reader` finds no records in it.
+        """
+        self.set_history_limits(
+            keep_ns=max(limits.keep_ns, limits.aggregates_keep_ns), max_bytes=limits.max_bytes
+        )
+        self.compactor = Compactor(
+            self._each_lane,
+            limits,
+            filesystem=self._filesystem,
+            clock=self._clock,
+            jobs=self._jobs,
+            boots=self._boots,
+            spare_bytes=self._spare_bytes,
+            is_allowed=is_allowed,
+            report=self._report,
+        )
 
     def seal(self, lane: Priority) -> None:
         """Seal the active segment early, since retention deletes only whole segments."""
@@ -448,8 +473,14 @@ class Journal:
             quarantined_bytes=size,
             is_blocked=self.is_blocked(),
             free_bytes=self._free_bytes(),
-            history=None if self.retention is None else self.retention.stats(),
+            history=self._history_stats(),
         )
+
+    def _history_stats(self) -> RetentionStats | None:
+        if self.retention is None:
+            return None
+        stats = self.retention.stats()
+        return stats if self.compactor is None else self.compactor.add_stats(stats)
 
     @property
     def ranges_max(self) -> int:
@@ -473,6 +504,11 @@ class Journal:
             return self._filesystem.free_bytes(self._directory)
         except OSError:  # the status must work on a failing disk too: report unknown, not zero
             return None
+
+    def _spare_bytes(self) -> int | None:
+        """Return the disk space that compaction can use. Retention keeps two segments' worth free."""
+        free = self._free_bytes()
+        return None if free is None else free - self._settings.segment_bytes
 
     def _report(self, lane: str, damage: Damage) -> None:
         """Record a corrupt range once. Thread-safe."""

@@ -34,7 +34,7 @@ from gateway.pipeline.journal.codec import (
 )
 from gateway.pipeline.journal.cursor import NO_MARK, Cursor, OverflowPolicy
 from gateway.pipeline.journal.definitions import Definitions
-from gateway.pipeline.journal.history import RecoveredState, segment_metadata
+from gateway.pipeline.journal.history import RecoveredState, is_columnar, segment_metadata
 from gateway.pipeline.journal.inventory import CursorBacklog, MissingRange
 from gateway.pipeline.journal.jobs import Jobs
 from gateway.pipeline.journal.lane_index import LaneIndex
@@ -88,6 +88,7 @@ class Lane:
         self.cursors: dict[str, Cursor] = {}
         self.deleted_segments = 0
         self.keeps_history = False  # if set, delivered segments stay until `delete_delivered` is called
+        self.pinned: tuple[Segment, ...] = ()  # being replaced by compaction, so they must not be deleted
         self.segment_indexes = LaneIndex()
         self.inventory = LaneInventory(directory, filesystem)
         self._settings = settings
@@ -305,7 +306,7 @@ class Lane:
             self._definitions.reserve(stream)
         cursor = self.cursors.get(name)
         if cursor is None:
-            start = self.log.end if self._new_from is None else self._new_from
+            start = self.log.end if self._new_from is None else max(self._new_from, self._compacted_end())
             cursor = self._create_cursor(name, streams, start, (), keep_ns, max_bytes, full)
         else:
             cursor.streams, cursor.keep_ns, cursor.max_bytes, cursor.full = streams, keep_ns, max_bytes, full
@@ -408,6 +409,12 @@ class Lane:
     def elapsed_ns(self) -> int:
         """Return the journal's current running time."""
         return self._elapsed_base_ns + self._clock.monotonic_ns()
+
+    def _compacted_end(self) -> Position:
+        """Return the position up to which records cannot be delivered again, because they are compacted."""
+        segments = reversed(self.log.segments())
+        compacted = (segment for segment in segments if segment in self.pinned or is_columnar(segment))
+        return next((segment.last for segment in compacted), (0, 0))
 
     def _restore_cursor(self, saved_cursor: SavedCursor) -> None:
         full = OverflowPolicy(saved_cursor.full)
@@ -599,6 +606,8 @@ class Lane:
         """Replace the adjacent segments `old` with `new`. `records` counts the removed records by stream."""
         saved = sum(segment.size for segment in old) - new.size
         self.log.replace(old, new)
+        for segment in old:
+            self.segment_indexes.drop(segment)
         if (metadata := segment_metadata(new)) is not None:
             self.inventory.on_replaced(old, new, metadata.counts)
         self._base -= saved
@@ -613,7 +622,7 @@ class Lane:
         """Return the segments that no cursor needs any more, oldest first, excluding the active one."""
         low = self._low()
         segments = self.log.segments()[:-1]
-        busy = self.thinning.sources
+        busy = self.thinning.sources + self.pinned
         return tuple(
             itertools.takewhile(lambda segment: _is_deletable(segment, low) and segment not in busy, segments)
         )

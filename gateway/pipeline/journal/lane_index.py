@@ -47,7 +47,10 @@ class LaneIndex:
 
     def visit(self, segment: Segment, entry: Entry) -> None:
         """Index a record that was read at startup."""
-        index_entry(self.builder(segment), entry)
+        if entry.type == RecordType.METADATA:  # a columnar segment whose footer is damaged
+            self._builders.pop(segment.index, None)
+        else:
+            index_entry(self.builder(segment), entry)
 
     def seal(self, segment: Segment) -> SegmentIndex | None:
         """Return the index to store in the footer of a segment that is being sealed."""
@@ -116,6 +119,10 @@ def index_entry(builder: SegmentIndexBuilder, entry: Entry) -> None:
 
 def _from_footer(segment: Segment) -> SegmentIndex | None:
     try:
-        return codec.decode_segment(segment.note).places if segment.note else None
+        metadata = codec.decode_segment(segment.note) if segment.note else None
+        if metadata is None or metadata.places is None or metadata.columnar is None:
+            return metadata and metadata.places
+        chunks = codec.decode_chunks(metadata.columnar.chunks)
     except msgspec.DecodeError:
         return None
+    return SegmentIndex(chunks, (), (), metadata.places.runs, metadata.columnar)

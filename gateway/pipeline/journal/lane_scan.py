@@ -2,31 +2,34 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from collections.abc import Set as AbstractSet
-from typing import Final, Protocol, TypeAlias
+from functools import partial
+from typing import Final, Protocol, TypeVar
 
 import msgspec
 
 from gateway.core.batch import Batch, Cause
-from gateway.core.history import PointPredicate
-from gateway.core.point import Layout, Point, TemplatePoints
+from gateway.core.point import Layout
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File, FileSystem
 from gateway.disk.record import Damage, Entry, Position
 from gateway.disk.segment import HEADER_BYTES, Scanner, Segment
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.boots import Boot, Boots
-from gateway.pipeline.journal.codec import Layouts, RecordType
+from gateway.pipeline.journal.codec import RecordType
+from gateway.pipeline.journal.columnar.scan import ColumnarScan, HourlyUse, SeriesItem
+from gateway.pipeline.journal.columnar.slab import is_ascending
 from gateway.pipeline.journal.lane_index import LaneIndex
-from gateway.pipeline.journal.segment_index import Chunk, SegmentIndex, definitions_at, entry_at
+from gateway.pipeline.journal.parts import Part
+from gateway.pipeline.journal.point_selection import PointSelection, SelectedColumns
+from gateway.pipeline.journal.segment_index import SegmentIndex, definitions_at, entry_at
 
 READ_BYTES: Final = 1 << 18  # bytes read between yields
 LAST_READ_BYTES: Final = 1 << 15  # minimum read size, used near the end of a part
 
-
-SelectedColumns: TypeAlias = tuple[tuple[int, Point], ...]
-"""The requested columns of a layout with their points; empty if there are none."""
+_Item = TypeVar("_Item")
 
 
 class Log(Protocol):
@@ -46,32 +49,6 @@ class HistoryLane(msgspec.Struct, frozen=True):
     boots: Boots | None = None  # corrects timestamps recorded while the clock was unsynchronised
 
 
-class Part(msgspec.Struct, frozen=True):
-    """Chunks [first, last) of a segment."""
-
-    segment: Segment
-    places: SegmentIndex
-    first: int
-    last: int
-
-    @property
-    def chunk(self) -> Chunk:
-        """The first chunk of the part."""
-        return self.places.chunks[self.first]
-
-    @property
-    def limit(self) -> int:
-        """The approximate end offset of the part, never past the actual end."""
-        chunks, committed = self.places.chunks, self.segment.committed
-        return min(chunks[self.last].offset, committed) if self.last < len(chunks) else committed
-
-    @property
-    def upto(self) -> Position:
-        """The highest position that the part can contain."""
-        chunks = self.places.chunks
-        return chunks[self.last].after if self.last < len(chunks) else (1 << 32, 0)
-
-
 class SegmentGoneError(Exception):
     """The segment was deleted or rewritten. The caller should fetch the segment list again."""
 
@@ -88,31 +65,37 @@ class LaneScan:
         lane: HistoryLane,
         *,
         filesystem: FileSystem,
-        layouts: Layouts,
-        wanted: PointPredicate,
-        picks: dict[Layout, SelectedColumns],
+        selection: PointSelection,
         report: Callable[[str, Damage], None],
         recorded_from_ns: int = 0,
     ) -> None:
-        """`picks` caches the columns that `wanted` selects in each layout.
-
-        Values recorded before `recorded_from_ns` are skipped.
-        """
-        self.bytes_read = 0
+        """Values recorded before `recorded_from_ns` are skipped."""
         self.position: Position = (0, 0)  # all records of the parts up to this position have been yielded
         self._lane = lane
         self._filesystem = filesystem
-        self._layouts = layouts
-        self._is_selected = wanted
+        self._selection = selection
+        self._row_bytes_read = 0
+        self._columnar = ColumnarScan(
+            lane.name,
+            selection,
+            lane.boots,
+            open_segment=self._open,
+            report=partial(report, lane.name),
+            recorded_from_ns=recorded_from_ns,
+        )
         self._report = report
         self._recorded_from_ns = recorded_from_ns
         self._picks: dict[bytes, tuple[Layout, SelectedColumns]] = {}  # by layout ID, for the current segment
-        self._columns_by_layout = picks
         self._without: AbstractSet[str] = frozenset()
         self._last_ns: int | None = None  # gateway time of the last record
         self._gap_start: tuple[int, int] | None = (
             None  # start position of damage whose end has not been reached
         )
+
+    @property
+    def bytes_read(self) -> int:
+        """The number of bytes read from the segments so far."""
+        return self._row_bytes_read + self._columnar.bytes_read
 
     @property
     def boots(self) -> tuple[Boot, ...]:
@@ -121,6 +104,8 @@ class LaneScan:
 
     def names(self, segment: Segment, segment_index: SegmentIndex) -> set[str]:
         """Return the names of the requested points that a segment defines. Raises `SegmentGoneError`."""
+        if segment_index.columnar is not None:
+            return self._columnar.names(Part(segment, segment_index, 0, 0))
         file = self._open(segment)
         self._without = frozenset()
         try:
@@ -140,6 +125,33 @@ class LaneScan:
 
         Points named in `without` are excluded. Raises `SegmentGoneError`.
         """
+        if part.places.columnar is None:
+            return self._read_rows(part, without)
+        return self._read_columns(part, self._columnar.samples(part, without))
+
+    def read_series(self, part: Part, hourly: HourlyUse | None) -> Iterator[SeriesItem]:
+        """Like `read`, but only the samples of each point are in order, and they come in bulk if possible."""
+        if part.places.columnar is None:
+            return self.read(part)
+        return self._read_columns(part, self._columnar.series(part, hourly))
+
+    def _read_columns(self, part: Part, items: Iterator[_Item]) -> Iterator[_Item | Gap]:
+        columnar, runs = self._columnar, part.places.runs
+        if not part.first:
+            self._check_missing_segment(part.segment)
+        if self._gap_start is not None:
+            yield self._gap(runs[0].first_ns if runs and not part.first else part.chunk.low_ns)
+        for item in items:
+            if item is None:
+                self.position = max(self.position, columnar.position)
+            yield item
+        is_end = part.last == len(part.places.chunks)
+        self._last_ns = runs[-1].last_ns if runs and is_end else part.places.chunks[part.last - 1].high_ns
+        if columnar.open_gap is not None:
+            self._gap_start, self._last_ns = columnar.open_gap.after, columnar.open_gap.from_ns
+            columnar.open_gap = None
+
+    def _read_rows(self, part: Part, without: AbstractSet[str]) -> Iterator[list[Sample] | Gap | None]:
         segment = part.segment
         self._without = without
         if not part.first:
@@ -163,7 +175,7 @@ class LaneScan:
                 for damage in scanner.damage:
                     self._on_damage(damage, part)
                 scanner.damage.clear()
-                self.bytes_read += scanner.offset - start
+                self._row_bytes_read += scanner.offset - start
                 self.position = max(self.position, scanner.after)
                 yield None
         finally:
@@ -227,27 +239,12 @@ class LaneScan:
     def _define(self, entry: Entry) -> None:
         try:
             layout_id, content, _version = codec.decode_definition(entry.body)
-            layout = self._layouts.get(content)
+            layout, pick = self._selection.of_content(content)
         except (msgspec.DecodeError, ValueError):
             return  # records with this layout are quarantined when they are read
-        pick = self._columns_by_layout.get(layout)
-        if pick is None:
-            pick = self._columns_by_layout[layout] = self._select_columns(layout)
         if self._without:
             pick = tuple([selected for selected in pick if selected[1].name not in self._without])
         self._picks[layout_id] = (layout, pick)
-
-    def _select_columns(self, layout: Layout) -> SelectedColumns:
-        points = layout.points
-        if isinstance(points, TemplatePoints):  # lazy points: create only the requested ones
-            columns = [
-                column for tag, column in layout.index.items() if self._is_selected(layout.device, tag)
-            ]
-        else:
-            columns = [
-                column for column, point in enumerate(points) if self._is_selected(point.device, point.tag)
-            ]
-        return tuple([(column, points[column]) for column in columns])
 
     # Damage
 
@@ -267,7 +264,8 @@ class LaneScan:
 
     def _check_missing_segment(self, segment: Segment) -> None:
         """Open a gap if a segment file before this one is missing."""
-        older = [other for other in self._lane.log.segments() if other.index < segment.index][-1:]
+        segments = self._lane.log.segments()
+        older = segments[: bisect_left(segments, segment.index, key=lambda other: other.index)][-1:]
         if older and older[0].last < segment.after and self._gap_start is None:
             self._gap_start = segment.after
             self._last_ns = max(self._last_ns or 0, older[0].last_time_ns) or None
@@ -290,21 +288,26 @@ class LaneScan:
 
 
 def samples(batch: Batch, pick: SelectedColumns) -> list[Sample]:
-    """Return the selected values of a batch as samples, in batch order."""
+    """Return the selected values of a batch as samples, in batch order.
+
+    Where the columns ascend, a key ends in the column and not the row, which columnar segments do not store.
+    """
     if batch.columns is None:
-        rows = [(column, point) for column, point in pick]
+        rows = [(column, column, point) for column, point in pick]
     else:
         points = dict(pick)
-        rows = [(row, points[column]) for row, column in enumerate(batch.columns) if column in points]
+        rows = [(row, column, points[column]) for row, column in enumerate(batch.columns) if column in points]
+        if rows and not is_ascending(batch.columns):
+            rows = [(row, row, point) for row, _, point in rows]
     values, quality, source = batch.values, batch.quality, batch.source_time_ns
     time_quality, missing = batch.time_quality, batch.missing
     received_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
     picked: list[Sample] = []
-    for row, point in rows:
+    for row, order, point in rows:
         time_ns = source[row] if isinstance(source, tuple) else source
         picked.append(
             Sample(
-                key=(batch.epoch, batch.seq, row),
+                key=(batch.epoch, batch.seq, order),
                 point=point,
                 time_ns=received_ns if time_ns is None else time_ns,
                 is_device_time=time_ns is not None,

@@ -6,15 +6,42 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TypeAlias
 
+import msgspec
+
 from gateway.core.samples import Gap, GapReason
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.buckets import STEP_NS
-from gateway.pipeline.journal.lane_scan import Part
-from gateway.pipeline.journal.segment_index import Chunk, Run, SegmentIndex
+from gateway.pipeline.journal.segment_index import NO_TIME, Chunk, Run, SegmentIndex
 
 IndexedSegments: TypeAlias = list[tuple[Segment, SegmentIndex]]
 """The segments of a lane, oldest first, each with its index."""
+
+
+class Part(msgspec.Struct, frozen=True):
+    """Chunks [first, last) of a segment."""
+
+    segment: Segment
+    places: SegmentIndex
+    first: int
+    last: int
+
+    @property
+    def chunk(self) -> Chunk:
+        """The first chunk of the part."""
+        return self.places.chunks[self.first]
+
+    @property
+    def limit(self) -> int:
+        """The approximate end offset of the part, never past the actual end."""
+        chunks, committed = self.places.chunks, self.segment.committed
+        return min(chunks[self.last].offset, committed) if self.last < len(chunks) else committed
+
+    @property
+    def upto(self) -> Position:
+        """The highest position that the part can contain."""
+        chunks = self.places.chunks
+        return chunks[self.last].after if self.last < len(chunks) else (1 << 32, 0)
 
 
 def parts_with_values(
@@ -35,15 +62,10 @@ def parts_spanning(segments: IndexedSegments, from_ns: int, to_ns: int) -> list[
     """Return the parts from the first to the last chunk with values in the range, including all chunks
     between.
     """
-    chunks = [
-        (number, chunk_no)
-        for number, (_, segment_index) in enumerate(segments)
-        for chunk_no, chunk in enumerate(segment_index.chunks)
-        if _touches(chunk, from_ns, to_ns)
-    ]
-    if not chunks:
+    first = next(_touching(segments, from_ns, to_ns, iter), None)
+    last = next(_touching(segments, from_ns, to_ns, reversed), None)
+    if first is None or last is None:
         return []
-    first, last = chunks[0], chunks[-1]
     parts: list[Part] = []
     for number in range(first[0], last[0] + 1):
         segment, segment_index = segments[number]
@@ -52,6 +74,20 @@ def parts_spanning(segments: IndexedSegments, from_ns: int, to_ns: int) -> list[
         if start < end:
             parts.append(Part(segment, segment_index, start, end))
     return parts
+
+
+def _touching(
+    segments: IndexedSegments, from_ns: int, to_ns: int, order: Callable[[range], Iterator[int]]
+) -> Iterator[tuple[int, int]]:
+    """Yield the segment and chunk number of each chunk with values in the range."""
+    for number in order(range(len(segments))):
+        segment_index = segments[number][1]
+        low_ns, high_ns = segment_index.bounds()
+        for chunk_no in (
+            order(range(len(segment_index.chunks))) if high_ns >= from_ns and low_ns < to_ns else ()
+        ):
+            if _touches(segment_index.chunks[chunk_no], from_ns, to_ns):
+                yield number, chunk_no
 
 
 def in_order(segments: IndexedSegments, from_ns: int, to_ns: int) -> bool:
@@ -88,27 +124,32 @@ def parts_before(segments: IndexedSegments, parts: list[Part], from_ns: int) -> 
 
     Each comes with the highest timestamp in that chunk or any earlier one.
     """
-    ordered = [
-        (segment, segment_index, chunk_no)
-        for segment, segment_index in segments
-        for chunk_no in range(len(segment_index.chunks))
-    ]
+    end: tuple[int, int] | None  # segment and chunk number
     if parts:
-        key = (parts[0].segment.index, parts[0].first)
-        end = next(n for n, (segment, _, chunk_no) in enumerate(ordered) if (segment.index, chunk_no) == key)
+        end = (
+            next(n for n, (segment, _) in enumerate(segments) if segment is parts[0].segment),
+            parts[0].first,
+        )
     else:
-        early = [
-            n
-            for n, (_, segment_index, chunk_no) in enumerate(ordered)
-            if segment_index.chunks[chunk_no].high_ns < from_ns
-        ]
-        end = early[-1] + 1 if early else 0
-    early_parts = [
-        Part(segment, segment_index, chunk_no, chunk_no + 1)
-        for segment, segment_index, chunk_no in ordered[:end]
-    ]
-    highs = list(itertools.accumulate((part.chunk.high_ns for part in early_parts), max))
-    yield from reversed(list(zip(early_parts, highs, strict=True)))
+        early = (
+            (number, chunk_no + 1)
+            for number in reversed(range(len(segments)))
+            if segments[number][1].bounds()[0] < from_ns
+            for chunk_no in reversed(range(len(segments[number][1].chunks)))
+            if segments[number][1].chunks[chunk_no].high_ns < from_ns
+        )
+        if (end := next(early, None)) is None:
+            return
+    earlier = (segment_index.bounds()[1] for _, segment_index in segments[: end[0]])
+    highest_before = list(itertools.accumulate(earlier, max, initial=NO_TIME[1]))
+    for number in range(end[0], -1, -1):
+        segment, segment_index = segments[number]
+        chunks = segment_index.chunks[: end[1] if number == end[0] else None]
+        highs = list(
+            itertools.accumulate([chunk.high_ns for chunk in chunks], max, initial=highest_before[number])
+        )
+        for chunk_no in reversed(range(len(chunks))):
+            yield Part(segment, segment_index, chunk_no, chunk_no + 1), highs[chunk_no + 1]
 
 
 def merged_runs(every: Iterable[IndexedSegments]) -> dict[int, Run]:
@@ -150,7 +191,8 @@ def _group_chunks(
     segments: IndexedSegments, include_chunk: Callable[[Chunk], bool], after: Position
 ) -> Iterator[Part]:
     for number, (segment, segment_index) in enumerate(segments):
-        following = next((more.chunks[0].after for _, more in segments[number + 1 :] if more.chunks), None)
+        later = (segments[other][1].chunks for other in range(number + 1, len(segments)))
+        following = next((more[0].after for more in later if more), None)
         chunks = segment_index.chunks
         start: int | None = None
         for chunk_no, chunk in enumerate(chunks):

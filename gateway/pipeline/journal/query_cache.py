@@ -8,14 +8,15 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.core.history import Bucket, Calendar, PointPredicate
-from gateway.core.point import Layout
+from gateway.core.history import Bucket, Calendar, HistoryQuery, PointPredicate
 from gateway.core.samples import Sample
 from gateway.core.time_functions import FunctionCall
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.boots import Boot
-from gateway.pipeline.journal.lane_scan import Part, SelectedColumns
+from gateway.pipeline.journal.codec import Layouts
+from gateway.pipeline.journal.parts import Part
+from gateway.pipeline.journal.point_selection import PointSelection
 from gateway.pipeline.journal.segment_index import SegmentIndex
 
 CACHED_QUERIES_MAX: Final = 4  # number of queries whose lookups are cached
@@ -55,8 +56,8 @@ class QueryCache:
     Use it only on the historian's thread.
     """
 
-    def __init__(self) -> None:
-        self.picks: dict[Layout, SelectedColumns] = {}  # the selected columns of each layout
+    def __init__(self, selection: PointSelection) -> None:
+        self.selection: Final = selection
         self._names: dict[tuple[int, int, int], frozenset[str]] = {}  # the selected points, by segment
         self._last_values: OrderedDict[_End, LastValues] = OrderedDict()
         self._pages: dict[PageKey, tuple[Sequence[Bucket], str]] = {}
@@ -107,15 +108,18 @@ class QueryCaches:
     """An LRU cache of the lookups of recent queries that have more pages."""
 
     def __init__(self) -> None:
+        self._layouts = Layouts()  # a separate instance, because the journal's belongs to other threads
         self._caches: OrderedDict[PointPredicate, QueryCache] = OrderedDict()
 
-    def for_selection(self, selection: PointPredicate) -> QueryCache:
-        """Return the cache for a selection of points. All pages of a query share it."""
-        findings = self._caches.setdefault(selection, QueryCache())
-        self._caches.move_to_end(selection)
+    def for_query(self, query: HistoryQuery) -> QueryCache:
+        """Return the cache for the query's selection of points. All pages of a query share it."""
+        cache = self._caches.pop(query.wanted, None) or QueryCache(PointSelection(query, self._layouts))
+        for other in self._caches.values():  # a client may never request its next page
+            other.selection.windows.clear()
+        self._caches[query.wanted] = cache
         if len(self._caches) > CACHED_QUERIES_MAX:
             self._caches.popitem(last=False)
-        return findings
+        return cache
 
     def discard(self, selection: PointPredicate) -> None:
         """Discard a query's cache after its last page."""

@@ -68,6 +68,10 @@ class RetentionStats(msgspec.Struct, frozen=True, kw_only=True):
     deleted_bytes: int
     gave_way_segments: int  # segments deleted early because the disk was full
     gave_way_bytes: int
+    compacted_bytes: int = 0  # the part of `kept_bytes` in columnar segments with values
+    aggregates_bytes: int = 0  # the part in segments with only hourly aggregates
+    values_from_ns: int | None = None  # if there are such segments: the time of the oldest value
+    compaction_error: str = ""
 
 
 class Retention:

@@ -5,6 +5,7 @@ It lets a reader seek into a segment, and a time query read only the relevant ch
 
 from __future__ import annotations
 
+import enum
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeAlias
@@ -64,13 +65,47 @@ class Run(msgspec.Struct, array_like=True, frozen=True, gc=False):
     last_ns: int
 
 
-class SegmentIndex(msgspec.Struct, array_like=True, frozen=True):
+class Stage(enum.IntEnum):
+    """How far a columnar segment has been compacted."""
+
+    TRANSPOSED = 1  # converted from one row segment
+    MERGED = 2  # final for as long as its values are kept
+    AGGREGATES = 3  # only hourly aggregates are left
+
+
+class Columnar(msgspec.Struct, array_like=True, frozen=True):
+    """The footer entry of a columnar segment; see `gateway.pipeline.journal.columnar`."""
+
+    version: int
+    stage: Stage
+    count: int  # number of samples
+    directories: tuple[tuple[int, int], ...]  # offset and length of each copy
+    low_ns: int  # bounds of all chunks
+    high_ns: int
+    is_undated: bool  # the bounds may still be corrected
+    chunks: bytes  # those of the row segments, which only queries decode
+
+
+class SegmentIndex(msgspec.Struct, array_like=True, frozen=True, omit_defaults=True):
     """The index of one segment. Offsets are hints: the caller must check that a valid record is there."""
 
     chunks: tuple[Chunk, ...]
     layouts: tuple[tuple[int, int], ...]  # (numeric ID, definition offset); repeated in each run
     streams: tuple[tuple[int, int], ...]  # (tag, offset of its definition)
     runs: tuple[Run, ...]
+    columnar: Columnar | None = None  # only in memory; the chunks of a columnar segment have no offsets
+
+    @property
+    def has_values(self) -> bool:
+        """Whether the segment has the recorded values, and not only their hourly aggregates."""
+        return self.columnar is None or self.columnar.stage is not Stage.AGGREGATES
+
+    def bounds(self) -> Span:
+        """Return the lowest and highest timestamp of all chunks."""
+        if self.columnar is not None and not self.columnar.is_undated:
+            return self.columnar.low_ns, self.columnar.high_ns
+        lows, highs = [chunk.low_ns for chunk in self.chunks], [chunk.high_ns for chunk in self.chunks]
+        return (min(lows), max(highs)) if lows else NO_TIME
 
     def with_file_offsets(self, segment: Segment) -> SegmentIndex:
         """Return the index with logical offsets converted to file offsets, if the segment is compressed."""
@@ -94,7 +129,8 @@ class SegmentIndex(msgspec.Struct, array_like=True, frozen=True):
 
         `started_ns(epoch)` returns the boot time for an epoch, or None.
         """
-        if not any(chunk.doubt is not None for chunk in self.chunks):
+        is_final = self.columnar is not None and not self.columnar.is_undated
+        if is_final or not any(chunk.doubt is not None for chunk in self.chunks):
             return self
         chunks: list[Chunk] = []
         for chunk in self.chunks:
@@ -107,7 +143,7 @@ class SegmentIndex(msgspec.Struct, array_like=True, frozen=True):
                 low_ns, high_ns = start_ns + undated.running[0], start_ns + undated.running[1]
             low_ns, high_ns = min(low_ns, undated.fixed[0]), max(high_ns, undated.fixed[1])
             chunks.append(Chunk(chunk.offset, chunk.after, low_ns, high_ns, undated))
-        return SegmentIndex(tuple(chunks), self.layouts, self.streams, self.runs)
+        return SegmentIndex(tuple(chunks), self.layouts, self.streams, self.runs, self.columnar)
 
     def seek(self, position: Position) -> Chunk | None:
         """Return the chunk from which to read all records above `position`, or None for the start of the

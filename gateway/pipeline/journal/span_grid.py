@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from functools import lru_cache
+from typing import Final
 
 import msgspec
 
+from gateway.core.clock import NS_PER_S
 from gateway.core.history import Calendar
+
+HOUR_NS: Final = 3600 * NS_PER_S  # the length of precomputed aggregates, which start on full hours of UTC
 
 
 class Spans(msgspec.Struct, frozen=True):
@@ -36,6 +40,17 @@ class Spans(msgspec.Struct, frozen=True):
         number = _number_at(self.calendar, self.from_ns) + index
         start_ns, end_ns = _start_ns(self.calendar, number), _start_ns(self.calendar, number + 1)
         return max(start_ns, self.from_ns), min(end_ns, self.to_ns)
+
+    def is_on_hours(self, low_ns: int, high_ns: int) -> bool:
+        """Return whether every span boundary in (low_ns, high_ns] is a full hour."""
+        if any(low_ns < edge_ns <= high_ns and edge_ns % HOUR_NS for edge_ns in (self.from_ns, self.to_ns)):
+            return False
+        if high_ns < self.from_ns or low_ns >= self.to_ns:
+            return True
+        if self.calendar is None and not (self.from_ns % HOUR_NS or self.every_ns % HOUR_NS):
+            return True
+        first, last = self.index(max(low_ns, self.from_ns)), self.index(min(high_ns, self.to_ns - 1))
+        return not any(self.bounds(index)[0] % HOUR_NS for index in range(first + 1, last + 1))
 
 
 @lru_cache(maxsize=64)

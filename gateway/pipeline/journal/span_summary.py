@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final, Self
+import math
+from bisect import bisect_right
+from collections.abc import Mapping, Sequence
+from operator import mul, sub
+from typing import Any, Final, NamedTuple, Self
 
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
@@ -29,25 +32,56 @@ def to_number(value: Value) -> float | None:
     return value if isinstance(value, (int, float)) and value == value else None
 
 
+def exact_sum(terms: list[float]) -> tuple[float, float]:
+    """Return the rounded sum of finite numbers, and its rounding error."""
+    total = math.fsum(terms)
+    return total, math.fsum([*terms, -total])
+
+
+class Elided(NamedTuple):
+    """The precomputed aggregates from one sample up to the next one that is listed, within one hour."""
+
+    omitted: int  # samples between the two
+    minimum: float
+    maximum: float
+    area: float  # value times ns
+    area_error: float
+
+
+class Run(NamedTuple):
+    """Good values, each of which holds until the time of the next. They are all numbers, or none is."""
+
+    times_ns: Sequence[int]
+    values: Sequence[Any]
+    elided: Mapping[int, Elided]  # by index, plus `offset`
+    offset: int
+
+
 class Summary:
     """The standard aggregates, and the states of further functions."""
 
     __slots__ = (
-        "area", "count", "first", "functions", "good_ns", "held", "last", "maximum", "minimum", "not_good",
-        "number_ns", "states",
+        "_area", "_area_error", "count", "first", "functions", "good_ns", "held", "last", "maximum",
+        "minimum", "not_good", "number_ns", "states",
     )  # fmt: skip
 
     def __init__(self, functions: Sequence[Function]) -> None:
         self.functions: Final = functions
         self.count = self.not_good = 0  # recorded values
         self.good_ns = self.number_ns = 0  # time covered by good values, and by good numeric values
-        self.area = 0.0  # value times ns
+        # With its rounding error, the sum is the same however the terms are grouped.
+        self._area = self._area_error = 0.0
         self.minimum: float | None = None
         self.maximum: float | None = None
         self.first: Value = None  # first good recorded value
         self.last: Value = None
         self.held: Value = None  # the first good value in effect during the span
         self.states: list[State] = [None] * len(functions)
+
+    @property
+    def area(self) -> float:
+        """The sum of value times nanoseconds."""
+        return self._area + self._area_error if math.isfinite(self._area) else self._area
 
     def record(self, sample: Sample, *, is_late: bool) -> None:
         """Add a value whose time is in the span. A late one is older than a value that was added before."""
@@ -78,10 +112,46 @@ class Summary:
         number = to_number(sample.value)
         if number is not None:
             self.number_ns += end_ns - start_ns
-            self.area += number * (end_ns - start_ns)
+            self._add_area(float(number * (end_ns - start_ns)), 0.0)
             self._extend(number)
         if self.functions:
             self._fold(sample.value, number, start_ns, held_ns=end_ns - start_ns)
+
+    def add_run(self, run: Run, first: int, stop: int, start_ns: int, end_ns: int) -> None:
+        """Add the samples [first, stop) of a run for the time [start_ns, end_ns). It has no functions.
+
+        The first is in effect at `start_ns`, and is not recorded here. The others are within that time.
+        """
+        times, values = run.times_ns[first + 1 : stop], list(run.values[first:stop])
+        duration_ns = end_ns - start_ns
+        if duration_ns:
+            if not self.good_ns:
+                self.held = values[bisect_right(times, start_ns)]
+            self.good_ns += duration_ns
+        omitted = [
+            (index, elided)
+            for index in (range(len(times)) if run.elided else ())
+            if (elided := run.elided.get(run.offset + first + index)) is not None
+        ]
+        if times:
+            if not self.count:
+                self.first = values[1]
+            self.last = values[-1]
+            self.count += len(times) + sum([elided.omitted for _, elided in omitted])
+        if to_number(values[0]) is None:
+            return
+        self.number_ns += duration_ns
+        terms = list(map(mul, values, map(sub, [*times, end_ns], [start_ns, *times])))
+        if not duration_ns or (times and times[0] == start_ns):
+            del values[0]  # it was replaced at the start
+        for index, elided in omitted:
+            terms[index] = elided.area
+            terms.append(elided.area_error)
+            values += (elided.minimum, elided.maximum)
+        self._add_area(*exact_sum(terms))
+        if values:
+            self._extend(to_number(min(values)))
+            self._extend(to_number(max(values)))
 
     def join(self, later: Self) -> None:
         """Add the summary of a later part of the span."""
@@ -93,12 +163,18 @@ class Summary:
         self.not_good += later.not_good
         self.good_ns += later.good_ns
         self.number_ns += later.number_ns
-        self.area += later.area
+        self._add_area(later._area, later._area_error)
         self._extend(later.minimum)
         self._extend(later.maximum)
         self.states = [
             join_states(*parts) for parts in zip(self.functions, self.states, later.states, strict=True)
         ]
+
+    def _add_area(self, term: float, error: float) -> None:
+        area = self._area
+        total = self._area = area + term
+        of_term = total - area
+        self._area_error += (area - (total - of_term)) + (term - of_term) + error
 
     def _extend(self, number: float | None) -> None:
         if number is None:

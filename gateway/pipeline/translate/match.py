@@ -48,6 +48,10 @@ class Match:
             tag.pattern == ANY and device_pattern.fullmatch(device) for device_pattern, tag in self._include
         )
 
+    def may_cover(self, device: str) -> bool:
+        """Return whether an include pattern names the device."""
+        return any(device_pattern.fullmatch(device) for device_pattern, _ in self._include)
+
     def covers(self, device: str, tag: str) -> bool:
         """Return whether `device/tag` matches, ignoring attributes."""
         if not _is_any(self._include, device, tag):

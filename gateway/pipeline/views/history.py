@@ -199,6 +199,8 @@ def build_query(
         )
     return HistoryQuery(
         wanted=match.covers,
+        wanted_device=match.may_cover,
+        may_widen_spans=True,
         from_ns=from_ns,
         to_ns=to_ns,
         every_ns=every_ns,
@@ -211,6 +213,7 @@ def build_query(
 
 def build_response(query: HistoryQuery, page: Page) -> HistoryAnswer:
     """Convert a page of query results to the API response."""
+    query = page.widened or query
     return HistoryAnswer(
         from_=rfc3339(query.from_ns),
         to=rfc3339(query.to_ns),

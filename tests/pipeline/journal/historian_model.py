@@ -102,6 +102,7 @@ class HistoryModel:
     ) -> None:
         """Record one scan in each of `streams`. The history must contain it only once."""
         bench = self.bench
+        is_in_order = columns is None or list(columns) == sorted(set(columns))
         for number, stream in enumerate(streams):
             bench.seq += 1
             batch = Batch(
@@ -112,7 +113,7 @@ class HistoryModel:
             bench.journal.append(batch, lane=LANE_BY_LAYOUT[block], stream=stream)
             for row, column in enumerate(columns if columns is not None else range(len(block))):
                 sample = Sample(
-                    key=(batch.epoch, batch.seq, row), point=block.points[column],
+                    key=(batch.epoch, batch.seq, column if is_in_order else row), point=block.points[column],
                     time_ns=batch.received_ns if source_ns is None else source_ns,
                     is_device_time=source_ns is not None, received_ns=batch.received_ns,
                     monotonic_ns=batch.monotonic_ns, value=values[row], quality=quality, time_quality=0,

@@ -1,0 +1,47 @@
+"""Adds a series of samples to a `Track`, with the same result as adding them one by one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from gateway.core.samples import Sample
+from gateway.pipeline.journal.buckets import Track
+from gateway.pipeline.journal.columnar.runs import runs_of
+from gateway.pipeline.journal.columnar.scan import Series
+from gateway.pipeline.journal.distinct import DuplicateFilter
+from gateway.pipeline.journal.span_summary import Run
+
+
+def feed_series(series: Series, distinct: DuplicateFilter, track_for: Callable[[Sample], Track]) -> None:
+    """Add the first sample of each run to the track that `track_for` returns, and then the rest in bulk."""
+    slab, number, point = series.slab, series.number, series.point
+    column = slab.columns[number]
+    times = slab.times_ns(column, series.start, series.stop)
+    for start, stop in runs_of(column, series.start, series.stop):
+        for index in range(start, stop):
+            (sample,) = slab.samples(number, point, (index,))
+            track = track_for(sample)
+            if distinct.is_new(sample):
+                track.add_sample(sample)
+            if index + 1 == stop:
+                break
+            if not _is_current(track.held, sample):  # a late event
+                if index not in column.elided:
+                    continue
+                track.hold_until(sample.time_ns)  # only aggregates are left, so take them as they are
+                track.start(sample)
+            (last,) = slab.samples(number, point, (stop - 1,))
+            distinct.is_new(last)
+            run_times = times[index - series.start : stop - series.start]
+            track.add_run(Run(run_times, column.values[index:stop], column.elided, index), last)
+            break
+
+
+def _is_current(held: Sample | None, sample: Sample) -> bool:
+    """Return whether the track's current sample is this one, or the one that it duplicates."""
+    return held is sample or (
+        held is not None
+        and (held.key[0], held.monotonic_ns, held.time_ns)
+        == (sample.key[0], sample.monotonic_ns, sample.time_ns)
+        and (held.value, held.quality) == (sample.value, sample.quality)
+    )
