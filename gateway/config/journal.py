@@ -9,7 +9,7 @@ from pydantic import Field
 
 from gateway.config.model import Model, defaults
 from gateway.config.publish import Patterns, Report
-from gateway.config.values import Duration, Percent, Size, Text
+from gateway.config.values import Duration, Percent, Size, Text, duration_text
 from gateway.core.errors import Problem
 
 
@@ -25,6 +25,17 @@ class HistorySection(Model):
         validate_default=True,
         alias="keep",
         description="How long values are kept. Only time during which the gateway is running counts.",
+    )
+    aggregates_keep_ns: Annotated[int, Duration("1m")] | None = Field(
+        None,
+        alias="keep_aggregates",
+        description="How long hourly aggregates are kept, if longer than the values. Default: as long as the "
+        "values.",
+    )
+    compact: bool = Field(
+        True,
+        description="Whether delivered values are rewritten by tag, which saves space and makes trends "
+        "fast. Version 0.2.0 and `gateway journal dump` cannot read rewritten values.",
     )
     # Limit (Journal): Size of the journal, including its history.
     # Beyond: The oldest history is deleted. Undelivered values have priority.
@@ -43,6 +54,12 @@ class HistorySection(Model):
 
     def problems(self) -> Iterable[Problem]:
         yield from (Problem(("report", *p.path), p.found, p.expected) for p in self.report.problems())
+        if self.aggregates_keep_ns is not None:
+            found = duration_text(self.aggregates_keep_ns)
+            if not self.compact:
+                yield Problem(("keep_aggregates",), f"{found} with compact: false", "only one of the two")
+            elif self.aggregates_keep_ns < self.keep_ns:
+                yield Problem(("keep_aggregates",), found, f"at least keep, {duration_text(self.keep_ns)}")
 
 
 class JournalSection(Model):

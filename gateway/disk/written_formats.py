@@ -3,8 +3,14 @@
 from __future__ import annotations
 
 import os
+import sys
+from pathlib import Path
+from typing import Final
 
 from gateway.core.formats import FORMATS
+from gateway.disk.state_directory import INSTALLED_UPDATES
+
+_VARIABLE: Final = "EDGE_GATEWAY_FORMATS"
 
 
 def version_to_write(name: str) -> int:
@@ -14,7 +20,19 @@ def version_to_write(name: str) -> int:
     start.
     """
     newest = FORMATS[name].newest
-    limits = dict(
-        limit.partition("=")[::2] for limit in os.environ.get("EDGE_GATEWAY_FORMATS", "").split(",")
-    )
+    limits = dict(limit.partition("=")[::2] for limit in os.environ.get(_VARIABLE, "").split(","))
     return min(newest, int(limits.get(name, newest)))
+
+
+def is_on_probation() -> bool:
+    """Return whether this release may still roll back automatically.
+
+    Unlike the format limits, this ends as soon as the release is confirmed: a fleet update then becomes the
+    last good release, and a sealed image loses the file that set the limits.
+    """
+    if _VARIABLE not in os.environ:
+        return False
+    release = Path(sys.prefix).resolve()
+    if release.parent.name == "releases":
+        return (release.parent.parent / "last-good").resolve() != release
+    return os.path.lexists(INSTALLED_UPDATES / "formats.env")

@@ -23,7 +23,9 @@ from gateway.disk.filesystem import File, RealFileSystem
 from gateway.disk.record import Position
 from gateway.disk.state_directory import LOCK
 from gateway.disk.writer import State
+from gateway.disk.written_formats import is_on_probation
 from gateway.pipeline.flow.spool import Spool
+from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.lane import StreamBatch
 from gateway.pipeline.journal.levels import levels as journal_levels
@@ -103,6 +105,13 @@ class Store(Part):
             history_keep_ns=0 if history is None else history.keep_ns,
             history_max_bytes=0 if history is None else history.max_bytes,
         )
+        if history is not None and history.compact:
+            limits = HistoryLimits(
+                keep_ns=history.keep_ns,
+                max_bytes=history.max_bytes,
+                aggregates_keep_ns=history.aggregates_keep_ns or 0,
+            )
+            self.journal.compact_history(limits, is_allowed=lambda: not is_on_probation())
 
     @property
     def min_buffer_bytes(self) -> int:

@@ -22,7 +22,7 @@ from gateway.core.point import Point, Value
 from gateway.core.samples import Sample
 from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
 from gateway.pipeline.journal.span_grid import Spans
-from gateway.pipeline.journal.span_summary import Run, Summary, is_outage, is_usable, to_number
+from gateway.pipeline.journal.span_summary import Elided, Run, Summary, is_outage, is_usable, to_number
 
 __all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "is_late"]
 
@@ -152,6 +152,11 @@ class Track:
             summary.add_run(run, current, stop, start_ns, min(end_ns, times[-1]))
             current, start_ns = stop - 1, end_ns
         self.held = last
+
+    def add_late(self, first: Sample, elided: Elided) -> None:
+        """Add the aggregates of the late events that follow `first`, which has been added."""
+        if self._spans.from_ns <= first.time_ns < self._spans.to_ns:
+            self._summary_at(self._later, first.time_ns).add_late(first, elided)
 
     def hold_until(self, end_ns: int) -> None:
         """End the current value at `end_ns`. The point is unknown from then until the next sample."""

@@ -167,9 +167,11 @@ class Historian:
         segments_by_lane = yield from self._indexed_segments()
         expired_ns = expired_until_ns(segments_by_lane.values(), query) if query.may_widen_spans else None
         if expired_ns is None:
-            segments_by_lane = {
-                name: without_expired_range(lane, query) for name, lane in segments_by_lane.items()
-            }
+            if query.functions or not query.may_widen_spans:
+                segments_by_lane = {
+                    name: without_expired_range(segments, query)
+                    for name, segments in segments_by_lane.items()
+                }
             return (yield from self._aggregate(query, now, every_ns, segments_by_lane))
         if query.functions:
             raise HistoryError(

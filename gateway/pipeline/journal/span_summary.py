@@ -153,6 +153,13 @@ class Summary:
             self._extend(to_number(min(values)))
             self._extend(to_number(max(values)))
 
+    def add_late(self, first: Sample, elided: Elided) -> None:
+        """Count the late events that follow `first`. They have no duration."""
+        self.count += elided.omitted
+        if to_number(first.value) is not None:
+            self._extend(to_number(elided.minimum))
+            self._extend(to_number(elided.maximum))
+
     def join(self, later: Self) -> None:
         """Add the summary of a later part of the span."""
         if later.count:

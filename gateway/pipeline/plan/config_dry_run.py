@@ -87,7 +87,7 @@ def dry_run_config(
 def start_settings(site: Site) -> dict[str, object]:
     """Return the settings that a reload does not apply, by section."""
     journal = site.journal
-    history = journal.history and (journal.history.keep_ns, journal.history.max_bytes)
+    history = journal.history and journal.history.model_dump(exclude={"match", "report"})
     return {
         "journal": (journal.model_copy(update={"history": None}), history),
         "http": site.http,

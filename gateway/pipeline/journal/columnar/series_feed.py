@@ -28,7 +28,14 @@ def feed_series(series: Series, distinct: DuplicateFilter, track_for: Callable[[
             if not _is_current(track.held, sample):  # a late event
                 if index not in column.elided:
                     continue
-                track.hold_until(sample.time_ns)  # only aggregates are left, so take them as they are
+                if (
+                    track.held
+                    and times[index + 1 - series.start] < track.held.time_ns
+                    and not sample.is_stored
+                ):
+                    track.add_late(sample, column.elided[index])
+                    continue
+                track.hold_until(sample.time_ns)  # the aggregates cannot be split, so take them as they are
                 track.start(sample)
             (last,) = slab.samples(number, point, (stop - 1,))
             distinct.is_new(last)

@@ -72,12 +72,12 @@ class Site:
     def put(self, block, values, *, streams="a", **fields):
         for stream in streams:
             self.bench.seq += 1
-            fields.setdefault(
-                "time_quality", GOOD if self.clock.is_set else UNCERTAIN | CLOCK_NOT_SYNCHRONISED
-            )
+            if not self.clock.is_set:
+                fields.setdefault("time_quality", UNCERTAIN | CLOCK_NOT_SYNCHRONISED)
             batch = Batch(
                 layout=block, values=tuple(values), received_ns=self.clock.wall_ns(),
-                monotonic_ns=self.clock.monotonic_ns(), epoch=self.journal.epoch, seq=self.bench.seq, **fields,
+                monotonic_ns=self.clock.monotonic_ns(), epoch=self.journal.epoch, seq=self.bench.seq,
+                **fields,
             )  # fmt: skip
             self.journal.append(batch, lane=N, stream=stream)
 
@@ -122,12 +122,12 @@ def exactly(rows):
     return [repr(row) for row in rows]
 
 
-def record_plant(site, seed, *, scans=400, step_s=60, oddities=0.05):
+def record_plant(site, seed, *, scans=400, step_s=60, oddities=0.05, without=()):
     """Record two devices. `oddities` is the share of scans with a fault, a restart or a wrong clock."""
     rng = random.Random(seed)
     level, count = 500, 0
     is_device_timed = rng.random() < 0.4
-    kinds = rng.sample(sorted(ODDITIES), rng.randint(1, 5))
+    kinds = rng.sample(sorted(ODDITIES.keys() - set(without)), rng.randint(1, 5))
     for _ in range(scans):
         site.wait(step_s * SECOND_NS + rng.choice([0, 0, rng.randrange(5_000_000)]))
         for block in (PUMP, FAN):

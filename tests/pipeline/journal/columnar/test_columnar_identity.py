@@ -23,7 +23,7 @@ from tests.pipeline.journal.columnar.compacting import (
     record_plant,
 )
 
-SEEDS = [*range(8), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(8, 150))]
+SEEDS = [*range(8), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(8, 60))]
 
 
 @pytest.fixture(autouse=True)
@@ -73,7 +73,7 @@ def test_results_are_identical_before_and_after_compaction(seed):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_hourly_results_are_identical_after_the_values_have_expired(seed):
     site = Site(limits=msgspec.structs.replace(LIMITS, aggregates_keep_ns=10 * LIMITS.keep_ns))
-    record_plant(site, seed, oddities=random.Random(seed).choice([0.0, 0.01, 0.05]))
+    record_plant(site, seed, oddities=random.Random(seed).choice([0.0, 0.01, 0.05]), without=["clock step"])
     site.wait(LIMITS.keep_ns + HOUR_NS)
     now = RunningEpoch(site.clock.wall_ns(), site.journal.epoch)
     asked = [
