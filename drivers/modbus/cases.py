@@ -9,12 +9,13 @@ from typing import Final
 import msgspec
 
 from drivers.modbus.address import Address, parse
-from drivers.modbus.assemble import LinkParts, decoder_factory, write_targets
+from drivers.modbus.assemble import LinkParts
 from drivers.modbus.scan import BlockRead
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Response
 from drivers.modbus.wire.pdu import FunctionCode, Table
 from drivers.modbus.write import Step, WriteTarget
+from drivers.modbus.write_targets import WriteTargets
 from gateway.aio.clock import SystemClock
 from gateway.config.maps import RawData, Reading
 from gateway.core.command import Command, Outcome
@@ -86,8 +87,7 @@ def read_case(parts: CompiledLink, contents: Mapping[str | int, RawData]) -> Rea
     reading: Reading = {}
     for part in parts.scans:
         for block in part.plan.blocks:
-            decode, singles, _lanes = decoder_factory(part)(block)
-            read = BlockRead(block=block, pdu=b"", decode=decode, columns=block.columns, singles=singles)
+            read = BlockRead.deferred(block, pdu=b"", get_decoder=part.get_decoder)
             read.decode_response(registers.data(block.table, block.start, block.count))
             quality = read.quality
             for position, column in enumerate(block.columns):
@@ -109,7 +109,13 @@ def write_case(
     Raises ValueError with a user-facing message if the write is rejected.
     """
     assert isinstance(parts, LinkParts)
-    targets = {name: target for part in parts.scans for (_, name), target in write_targets(part)}
+    writes = WriteTargets(parts.scans)
+    targets = {
+        name: target
+        for layout in parts.layouts
+        for name in layout.index
+        if (target := writes.get(layout.device, name)) is not None
+    }
     if tag not in targets:
         raise ValueError(f"found no writable tag {tag}, expected one of {', '.join(targets) or 'none'}")
     registers = Registers(contents)

@@ -144,13 +144,8 @@ class Cell:
     # Scaling
 
     def _scale_linear(self, scale: Scale, *, is_float: bool) -> None:
-        numerator, shift, denominator = scale.numerator, scale.shift, scale.denominator
-        if is_float and max(abs(numerator), abs(shift), denominator) > _FLOAT_EXACT_INT_MAX:
-            # As floats, these three integers would lose precision or overflow in intermediate results.
-            parts = (float(Fraction(numerator, denominator)), float(Fraction(shift, denominator)), 1.0)
-        else:
-            parts = (numerator, shift, denominator)
-        factor_text, shift_text, divisor_text = (repr(float(part) if is_float else part) for part in parts)
+        parts = linear_terms(scale, is_float=is_float)
+        factor_text, shift_text, divisor_text = map(repr, parts)
         text = self.value
         if parts[0] != 1:
             text += f" * {factor_text}"
@@ -175,6 +170,17 @@ class Cell:
             if limit is not None and rule is not OutOfRangeRule.GOOD:
                 quality = BAD_OUT_OF_RANGE if rule is OutOfRangeRule.BAD else UNCERTAIN_OUT_OF_RANGE
                 self._check(f"{self.value} {bad} {limit!r}", f"{self.value} {good} {limit!r}", quality)
+
+
+def linear_terms(scale: Scale, *, is_float: bool) -> tuple[float, float, float]:
+    """Return the terms of (raw * factor + shift) / divisor: floats for a float type, otherwise integers."""
+    numerator, shift, denominator = scale.numerator, scale.shift, scale.denominator
+    if not is_float:
+        return numerator, shift, denominator
+    if max(abs(numerator), abs(shift), denominator) > _FLOAT_EXACT_INT_MAX:
+        # As floats, these three integers would lose precision or overflow in intermediate results.
+        return float(Fraction(numerator, denominator)), float(Fraction(shift, denominator)), 1.0
+    return float(numerator), float(shift), float(denominator)
 
 
 def combined_check_source(cells: list[Cell], result: str) -> list[str]:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
 from drivers.modbus.request_queue import Link, RequestQueue
 from drivers.modbus.requests import URGENT_MAX, Reply
 from drivers.modbus.wire.client import Lost
-from drivers.modbus.write import BitWrite, Step, Steps, WriteTarget
+from drivers.modbus.write import Step, Steps
+from drivers.modbus.write_targets import WriteTargets
 from gateway.aio.endpoint import Endpoint
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
@@ -22,16 +23,15 @@ class Commands:
     def __init__(
         self,
         link: str,
-        targets: Mapping[tuple[str, str], WriteTarget],
+        targets: WriteTargets,
         *,
         queue: RequestQueue,
         endpoint: Endpoint,
         clock: Clock,
         offline_reason: Callable[[str], str],
     ) -> None:
-        """`targets` maps (device, tag) to the write target."""
         self._link: Final = link
-        self._targets: Final = dict(targets)
+        self._targets: Final = targets
         self._queue: Final = queue
         self._endpoint: Final = endpoint
         self._clock: Final = clock
@@ -39,14 +39,12 @@ class Commands:
         # the last validated command, which is executed next
         self._validated: tuple[Command, Steps] | None = None
         self._unit_locks: Final = {  # per-unit locks that keep other writes out of a read-modify-write
-            target.unit: asyncio.Lock()
-            for target in self._targets.values()
-            if target.bit_write is BitWrite.READ_MODIFY_WRITE
+            unit: asyncio.Lock() for unit in targets.read_modify_write_units
         }
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
         """Write one value and read it back if so configured. The result is final."""
-        target = self._targets.get((command.device, command.tag))
+        target = self._targets.get(command.device, command.tag)
         if target is None:
             reason = f"{command.target} is not writable"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_WRITABLE)
@@ -67,7 +65,7 @@ class Commands:
 
     def value_objection(self, command: Command) -> str:
         """Return the reason why the value does not fit its register, or "" if it fits."""
-        target = self._targets.get((command.device, command.tag))
+        target = self._targets.get(command.device, command.tag)
         if target is None:
             return ""
         try:
@@ -81,7 +79,7 @@ class Commands:
 
         Return None if the scale factor is stored in the device, because it is only read just before a write.
         """
-        target = self._targets.get((device, tag))
+        target = self._targets.get(device, tag)
         return None if target is None or target.by_power is not None else target.decode(target.encode(value))
 
     async def _send_request(self, step: Step) -> Reply:

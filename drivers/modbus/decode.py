@@ -26,28 +26,14 @@ It raises ValueError if the data length does not match the block.
 """
 
 
-BlockKey: TypeAlias = tuple[tuple[Field, ...], Table, int, int]
-"""The cache key of a decoder: everything it depends on, so identical blocks can share one."""
-
-
-def compile_block(
-    fields: Sequence[Field],
-    *,
-    table: Table,
-    start: int,
-    count: int,
-    cache: dict[BlockKey, Decoder] | None = None,
-) -> Decoder:
+def compile_block(fields: Sequence[Field], *, table: Table, start: int, count: int) -> Decoder:
     """Compile the decoder for a block of `count` items of `table` from `start` that contains all fields.
 
     Bad values decode to None: sentinels, NaN, infinity, invalid decimal digits, undecodable text or time, and
-    out-of-range values if configured as bad. If all values are good, the quality is the single integer 0. A
-    `cache` saves the memory and the 1 to 15 ms needed to compile an identical block again. Raises ValueError
-    if a field is outside the block or its type does not suit the table.
+    out-of-range values if configured as bad. If all values are good, the quality is the single integer 0.
+    Compiling takes 1 to 15 ms. Raises ValueError if a field is outside the block or its type does not suit
+    the table.
     """
-    key = (tuple(fields), table, start, count)
-    if cache is not None and key in cache:
-        return cache[key]
     for field in fields:
         if not start <= field.first <= field.first + field.extent <= start + count:
             raise ValueError(f"field at {field.first}+{field.extent}: expected within {start}+{count}")
@@ -56,12 +42,8 @@ def compile_block(
             kind = "a bool without bit" if table.has_bits else "a number, a string, or a bool with bit"
             raise ValueError(f"{field.type.value} in {table.name.lower()}: expected {kind}")
     if table.has_bits:
-        decode = _compile_bits(fields, start, (count + 7) // 8)
-    else:
-        decode = _RegisterBlock(fields, start, count).compile()
-    if cache is not None:
-        cache[key] = decode
-    return decode
+        return _compile_bits(fields, start, (count + 7) // 8)
+    return _RegisterBlock(fields, start, count).compile()
 
 
 _OCTETS: Final = tuple(unpack_bits(bytes((octet,)), 8) for octet in range(256))

@@ -5,16 +5,16 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from itertools import repeat
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
 from drivers.modbus.adaptive_timeout import AdaptiveTimeout
+from drivers.modbus.block_decoder import BlockDecoder
 from drivers.modbus.heartbeat import WatchdogCounter
-from drivers.modbus.lanes import Lanes
 from drivers.modbus.planner import PROBE_INTERVAL_NS, Block, Plan
 from drivers.modbus.rejections import describe_read_rejection
-from drivers.modbus.scan import Assembly, BlockRead, Decode
+from drivers.modbus.scan import Assembly, BlockRead
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Event, ExceptionResponse, Lost, Mismatched, Response, TimedOut
 from drivers.modbus.wire.pdu import ExceptionCode
@@ -39,8 +39,6 @@ _UNREACHABLE: Final = frozenset(
     {ExceptionCode.GATEWAY_PATH_UNAVAILABLE, ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND}
 )
 _MAP_FAULT: Final = frozenset({ExceptionCode.ILLEGAL_FUNCTION, ExceptionCode.ILLEGAL_DATA_VALUE})
-
-CompileDecode: TypeAlias = Callable[[Block], tuple[Decode, tuple[int, ...], Lanes | None]]
 
 
 class ReadJob(msgspec.Struct, eq=False, gc=False):
@@ -143,11 +141,9 @@ class Scan:
         device: Device,
         layout: Layout,
         plan: Plan,
-        compile_decode: CompileDecode,
+        get_decoder: Callable[[Block], BlockDecoder],
     ) -> None:
-        """`compile_decode(block)` returns the block's decoder, the positions of its float32 values and
-        `Lanes`.
-        """
+        """`get_decoder(block)` is called when the first response to a block arrives."""
         self.device: Final = device
         self.layout: Final = layout
         self.assembly: Final = Assembly(layout)
@@ -157,7 +153,7 @@ class Scan:
         self.needs_catch_up = False  # skipped or reported as lost: read it as soon as possible
         self.aborted: Quality = 0  # if not 0, the quality given to the unsent rest of this run
         self._use(plan)
-        self._compile_decode = compile_decode
+        self._get_decoder = get_decoder
         self._compiled: dict[Block, BlockRead] = {}
         self._waiting = 0
         self._run: list[BlockRead] = []  # the blocks of this run, with rejected ones replaced by their halves
@@ -397,15 +393,7 @@ class Scan:
         read = self._compiled.get(block)
         if read is None:
             request = pdu.read(block.table, start=block.start, count=block.count)
-            decode, singles, lanes = self._compile_decode(block)
-            read = BlockRead(
-                block=block,
-                pdu=request,
-                decode=decode,
-                columns=block.columns,
-                singles=singles,
-                lanes=lanes,
-            )
+            read = BlockRead.deferred(block, pdu=request, get_decoder=self._get_decoder)
             self._compiled[block] = read
         return read
 

@@ -20,7 +20,8 @@ from drivers.modbus.requests import URGENT_MAX, Reply, Request
 from drivers.modbus.scanning import Scanning
 from drivers.modbus.transport import AnySession
 from drivers.modbus.wire.client import ClientSession, Event, Lost, Response, TimedOut
-from drivers.modbus.write import WriteTarget, outcome_of
+from drivers.modbus.write import outcome_of
+from drivers.modbus.write_targets import WriteTargets
 from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.link_report import link_report
@@ -51,7 +52,7 @@ class ModbusDriver:
         endpoint: Endpoint,
         session: AnySession,
         scans: Mapping[Layout, tuple[Scan, int, int]],
-        writes: Mapping[tuple[str, str], WriteTarget],
+        writes: WriteTargets,
         sink: Sink,
         clock: Clock,
         timeout_ns: int,

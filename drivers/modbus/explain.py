@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from drivers.modbus.address import Address
-from drivers.modbus.assemble import LinkParts, ScanParts, write_targets
+from drivers.modbus.assemble import LinkParts
 from drivers.modbus.cases import write_request_pdus
 from drivers.modbus.config import ModbusDevice
 from drivers.modbus.decode import compile_block
@@ -19,9 +19,11 @@ from drivers.modbus.driver import ModbusDriver
 from drivers.modbus.field import ORDERS, DataType, Field, Half
 from drivers.modbus.scale import AnyScale, Scale, ScalePower, ScaleTable
 from drivers.modbus.scan import BlockRead
+from drivers.modbus.scan_parts import ScanParts
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.describe import describe_request
 from drivers.modbus.wire.pdu import FunctionCode, Table, pack_bits, unpack_bits
+from drivers.modbus.write_targets import WriteTargets
 from gateway.core.driver import CompiledLink, LinkDriver
 from gateway.core.explain_steps import Read, Step, StepValue
 from gateway.core.point import Value, ValueType
@@ -94,7 +96,7 @@ def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> byte
 def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:
     """Trace a write: the raw register value, then each request; see `Explainer.write_steps`."""
     location = _locate(parts, device, tag)
-    target = dict(write_targets(location.part)).get((device, tag))
+    target = WriteTargets([location.part]).get(device, tag)
     if target is None:
         raise ValueError(f"found no write: for {device}/{tag}, expected a writable tag")
     first = location.field.first

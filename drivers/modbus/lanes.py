@@ -42,16 +42,17 @@ def _lanes(count: int, lane_bytes: int) -> Lanes:
     return Lanes(count, lane_bytes)
 
 
-def build_lanes(fields: Sequence[Field], *, start: int) -> Lanes | None:
+def build_lanes(fields: Sequence[Field], *, starts: Sequence[int]) -> Lanes | None:
     """Return `Lanes` for the fields, or None unless they are contiguous, equally sized integers.
 
-    Raw bytes and decoded values must also correspond one to one.
+    `starts` are the fields' addresses within the block. Raw bytes and decoded values must also correspond
+    one to one.
     """
     lane_bytes = _BYTES.get(fields[0].type, 0) if fields else 0
-    address = start
-    for field in fields:
+    address = 0
+    for field, start in zip(fields, starts, strict=True):
         is_one_to_one = field.bits is None and _is_injective(field.scale)
-        if _BYTES.get(field.type) != lane_bytes or field.start != address or not is_one_to_one:
+        if _BYTES.get(field.type) != lane_bytes or start != address or not is_one_to_one:
             return None
         address += lane_bytes // 2
     return _lanes(len(fields), lane_bytes) if fields else None

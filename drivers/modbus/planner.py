@@ -11,6 +11,7 @@ Plans are immutable: a rejected or accepted block produces a new `Plan`. Terms:
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from typing import Final, NamedTuple
 
 import msgspec
@@ -92,6 +93,17 @@ class _Atom(NamedTuple):
         return self[:3]
 
 
+class _Atoms:
+    """The atoms of a plan. They are built on first use, because most devices never reject a request."""
+
+    def __init__(self, fields: Iterable[RequestedValue]) -> None:
+        self._fields: Final = fields
+
+    @cached_property
+    def ordered(self) -> tuple[_Atom, ...]:
+        return tuple(sorted(_atoms(self._fields)))
+
+
 class _Split(NamedTuple):
     """The two halves of a rejected block, and whether each has been read successfully."""
 
@@ -111,10 +123,14 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     dead_columns: frozenset[int]
     probed_ns: int
     _options: Options
-    _atoms: tuple[_Atom, ...]  # all atoms, sorted
+    _all: _Atoms
     _dead: frozenset[_Atom]
     _cuts: frozenset[tuple[int, int, int]]  # atom keys at which a new block must start
     _splits: tuple[_Split, ...]
+
+    @property
+    def _atoms(self) -> tuple[_Atom, ...]:
+        return self._all.ordered
 
     @property
     def is_learning(self) -> bool:
@@ -226,7 +242,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
             dead_columns=frozenset(column for atom in dead for column in atom.columns),
             probed_ns=self.probed_ns if probed_ns is None else probed_ns,
             _options=self._options,
-            _atoms=self._atoms,
+            _all=self._all,
             _dead=dead,
             _cuts=cuts,
             _splits=splits,
@@ -258,17 +274,19 @@ def cost(blocks: Iterable[Block]) -> Cost:
     return Cost(requests, registers, bits, requests * _READ_REQUEST_SIZE, response_bytes)
 
 
-def make_plan(fields: Sequence[RequestedValue], options: Options, *, now_ns: int = 0) -> Plan:
-    """Plan the fewest blocks that read all fields.
+def make_plan(fields: Iterable[RequestedValue], options: Options, *, now_ns: int = 0) -> Plan:
+    """Plan the fewest blocks that read all fields. The plan keeps `fields` and iterates over it again.
 
     Raises ValueError with a user-facing message if a limit is out of range, if a field is beyond the end of
     the table, longer than one request or in a forbidden range, or if a group spans two tables.
     """
     _check_options(options)
-    atoms = tuple(sorted(_atoms(fields)))
-    for atom in atoms:
-        _check_atom(atom, options)
-    blocks = _pack_blocks(atoms, options, holes=(), cuts=frozenset())
+    atoms = _Atoms(fields)
+    blocks = _pack_simple(fields, options)
+    if blocks is None:
+        for atom in atoms.ordered:
+            _check_atom(atom, options)
+        blocks = _pack_blocks(atoms.ordered, options, holes=(), cuts=frozenset())
     return Plan(
         blocks=blocks,
         probes=(),
@@ -276,7 +294,7 @@ def make_plan(fields: Sequence[RequestedValue], options: Options, *, now_ns: int
         dead_columns=frozenset(),
         probed_ns=now_ns,
         _options=options,
-        _atoms=atoms,
+        _all=atoms,
         _dead=frozenset(),
         _cuts=frozenset(),
         _splits=(),
@@ -293,7 +311,7 @@ def _check_options(options: Options) -> None:
             raise ValueError(f"{name}: found {value}, expected {low}..{high}")
 
 
-def _atoms(fields: Sequence[RequestedValue]) -> list[_Atom]:
+def _atoms(fields: Iterable[RequestedValue]) -> list[_Atom]:
     """Build atoms by merging fields that have the same address range or belong to the same group."""
     columns_by_range: dict[tuple[Table, int, int], list[int]] = {}
     groups: dict[str, list[RequestedValue]] = {}
@@ -371,6 +389,38 @@ def _pack_blocks(
             run, end = next_run, next_end
     if run:
         blocks.append(_build_block(run))
+    return tuple(blocks)
+
+
+def _pack_simple(fields: Iterable[RequestedValue], options: Options) -> tuple[Block, ...] | None:
+    """Return the same blocks as `_pack_blocks` in one pass, without building atoms.
+
+    Return None if there are groups or forbidden ranges, or if the fields are invalid, out of order, or
+    overlap in part.
+    """
+    if options.forbidden:
+        return None
+    blocks: list[Block] = []
+    columns: list[int] = []
+    table, first, previous, end, read_max = None, 0, 0, 0, 0
+    for field in fields:
+        start = field.start
+        stop = start + field.count
+        is_same_table = field.table is table
+        if is_same_table and start < end and (start, stop) != (previous, end):
+            return None
+        if not is_same_table or stop - first > read_max or start - end > options.max_hole:
+            if table is not None:
+                if field.table < table:
+                    return None
+                blocks.append(Block(table, first, end - first, tuple(columns)))
+            table, first, columns, read_max = field.table, start, [], options.read_max(field.table)
+        if field.group is not None or not 0 <= start < stop <= ADDRESS_COUNT or field.count > read_max:
+            return None
+        columns.append(field.column)
+        previous, end = start, stop
+    if table is not None:
+        blocks.append(Block(table, first, end - first, tuple(columns)))
     return tuple(blocks)
 
 

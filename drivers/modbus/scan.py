@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import chain
 from typing import Any, Final, TypeAlias, cast
 
+from drivers.modbus.block_decoder import BlockDecoder
 from drivers.modbus.lanes import Lanes
+from drivers.modbus.planner import Block
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.float32 import shortest_singles
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 
-Decode: TypeAlias = Callable[[bytes], tuple[tuple[Value, ...], Quality | tuple[Quality, ...]]]
+Decoded: TypeAlias = tuple[tuple[Value, ...], Quality | tuple[Quality, ...]]
+Decode: TypeAlias = Callable[[bytes], Decoded]
 
 
 class BlockRead:
@@ -39,16 +43,34 @@ class BlockRead:
         """
         self.block: Final = block  # the planner's `Block`
         self.pdu: Final = pdu
-        self.decode: Final = decode
+        self.decode = decode
         self.columns: Final = columns
-        self.singles: Final = singles
-        self._lanes: Final = lanes
+        self.singles = singles
+        self._lanes = lanes
         # the previous values if all of them changed; see `Batch`
         self.unlike: tuple[Value, ...] | None = None
         self._exact: tuple[Value, ...] = ()  # the decoded values before float32 rounding
         self.raw = b""
         self.values: tuple[Value, ...] = ()
         self.quality: Quality | tuple[Quality, ...] = q.GOOD
+
+    @classmethod
+    def deferred(cls, block: Block, *, pdu: bytes, get_decoder: Callable[[Block], BlockDecoder]) -> BlockRead:
+        """Create a read that gets its decoder when the first response arrives."""
+
+        def decode_first(data: bytes) -> Decoded:
+            decoder = get_decoder(block)
+            read.singles, read._lanes = decoder.singles, decoder.lanes
+            read.decode = partial(read._decode_until_generated, decoder)
+            return read.decode(data)
+
+        read = cls(block=block, pdu=pdu, decode=decode_first, columns=block.columns)
+        return read
+
+    def _decode_until_generated(self, decoder: BlockDecoder, data: bytes) -> Decoded:
+        if decoder.generated is not None:
+            self.decode = decoder.generated
+        return decoder.decode(data)
 
     def decode_response(self, data: bytes) -> None:
         """Decode a response. Unchanged bytes keep the same tuple, so later comparisons can use identity."""

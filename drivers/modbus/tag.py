@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from fractions import Fraction
 from typing import Final, Literal
 
 from pydantic import Field
 
 from drivers.modbus.address import Address
-from drivers.modbus.coding import Coding
+from drivers.modbus.coding import STRING_LENGTH_MAX, Coding
 from drivers.modbus.encode import raw_span
 from drivers.modbus.field import DataType, OutOfRangeRule
-from drivers.modbus.wire.pdu import Table
+from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.tag import Tag, Write
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
@@ -64,6 +64,12 @@ class ModbusTag(Coding, Tag):
 
     def place(self) -> str:
         return str(self.at) if self.bit is None else f"{self.at} bit {self.bit}"
+
+    def address_group(self) -> Hashable:
+        """Return the table. The offset matters only near its end, and with `scale: {power: …}`."""
+        table, offset = self.at
+        is_near_end = offset + STRING_LENGTH_MAX > ADDRESS_COUNT  # no value has more registers
+        return None if is_near_end or isinstance(self.scale, Address) else table
 
     def limits(self) -> tuple[float | None, float | None, OutOfRangeRule, OutOfRangeRule]:
         low, high = (None, None) if self.range is None or self.is_calculated else self.range

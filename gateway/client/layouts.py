@@ -2,24 +2,53 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from gateway.config.device_tags import DeviceTags, per_template
 from gateway.config.site import DeviceSpec, TagSpec
-from gateway.core.point import Layout
+from gateway.core.point import DevicePoints, Layout, SharedPoints
 
 
 def layouts_by_scan(device: DeviceSpec) -> list[tuple[Layout, list[TagSpec]]]:
     """Return a new layout for each scan class, together with its tags in point order."""
+    return [(layout, [device.tags[tag] for tag in layout.index]) for layout in scan_layouts(device)]
+
+
+def scan_layouts(device: DeviceSpec, *, key: Callable[[TagSpec], Any] | None = None) -> list[Layout]:
+    """Return a new layout for each scan class, with the tags in declared order or sorted by `key`.
+
+    Devices of one template share their points and tag index if `key` is the same function object.
+    """
+    classes = per_template(device.tags, _points_by_scan, key)
+    return [_layout(device, scan, shared) for scan, shared in classes.items()]
+
+
+def device_layout(device: DeviceSpec, *, key: Callable[[TagSpec], Any] | None = None) -> Layout:
+    """Return a new layout with all tags of a device and no scan class; see `scan_layouts`."""
+    return _layout(device, "", per_template(device.tags, _all_points, key))
+
+
+def _points_by_scan(
+    specs: Mapping[str, TagSpec], key: Callable[[TagSpec], Any] | None
+) -> dict[str, SharedPoints]:
     by_scan: dict[str, list[TagSpec]] = {}
-    for tag in device.tags.values():
+    for tag in specs.values():
         by_scan.setdefault(tag.model.scan, []).append(tag)
-    return [
-        (
-            Layout(
-                device=device.name,
-                scan=scan,
-                points=[tag.point for tag in tags],
-                attributes=device.attributes,
-            ),
-            tags,
-        )
-        for scan, tags in by_scan.items()
-    ]
+    return {scan: _shared_points(tags, key, specs) for scan, tags in by_scan.items()}
+
+
+def _all_points(specs: Mapping[str, TagSpec], key: Callable[[TagSpec], Any] | None) -> SharedPoints:
+    return _shared_points(specs.values(), key, specs)
+
+
+def _shared_points(
+    tags: Iterable[TagSpec], key: Callable[[TagSpec], Any] | None, origin: object
+) -> SharedPoints:
+    points = tuple([tag.point for tag in (tags if key is None else sorted(tags, key=key))])
+    return SharedPoints(points, {point.tag: column for column, point in enumerate(points)}, origin)
+
+
+def _layout(device: DeviceSpec, scan: str, shared: SharedPoints) -> Layout:
+    points = DevicePoints(device.name, shared) if isinstance(device.tags, DeviceTags) else shared.points
+    return Layout(device=device.name, scan=scan, points=points, attributes=device.attributes)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
@@ -13,15 +13,18 @@ if TYPE_CHECKING:
     from gateway.config.tag import Tag
     from gateway.config.tag_spec import TagSpec
 
+Result = TypeVar("Result")
+
 
 class TemplateTags:
     """The tags of a template, by name. Their points are not yet bound to a device."""
 
-    __slots__ = ("_subsets", "specs")
+    __slots__ = ("_subsets", "derived", "specs")
 
     def __init__(self, specs: dict[str, TagSpec]) -> None:
         """`specs` may include device-specific tags, whose points already name the device."""
         self.specs: Final = specs
+        self.derived: Final[dict[Hashable, Any]] = {}  # see `per_template`
         self._subsets: Final[dict[Callable[[Tag], bool], TemplateTags]] = {}
 
     def subset(self, predicate: Callable[[Tag], bool]) -> TemplateTags:
@@ -73,6 +76,20 @@ def declared_points(tags: Mapping[str, TagSpec]) -> Iterator[Point]:
     """Return the points of a device. Points that come from a template have no device name."""
     specs = tags.template_tags.specs if isinstance(tags, DeviceTags) else tags
     return (spec.point for spec in specs.values())
+
+
+def per_template(tags: Mapping[str, TagSpec], build: Callable[..., Result], *arguments: Hashable) -> Result:
+    """Return `build(specs, *arguments)`, computed once for all devices that share their tags.
+
+    Points in `specs` that come from a template have no device name. Pass the same function object each time.
+    """
+    if not isinstance(tags, DeviceTags):
+        return build(tags, *arguments)
+    derived, key = tags.template_tags.derived, (build, *arguments)
+    if key not in derived:
+        derived[key] = build(tags.template_tags.specs, *arguments)
+    result: Result = derived[key]
+    return result
 
 
 def filter_tags(tags: Mapping[str, TagSpec], predicate: Callable[[Tag], bool]) -> Mapping[str, TagSpec]:

@@ -79,11 +79,11 @@ class TemplatePoints(Sequence[Point]):
     A site may have 100,000 tags that differ only in their device name.
     """
 
-    __slots__ = ("_device", "of_template")
+    __slots__ = ("device", "of_template")
 
     def __init__(self, device: str, of_template: tuple[Point, ...]) -> None:
         """Wrap the template's points. They have no device name, except those specific to this device."""
-        self._device: Final = device
+        self.device: Final = device
         self.of_template: Final = of_template
 
     def __len__(self) -> int:
@@ -95,19 +95,62 @@ class TemplatePoints(Sequence[Point]):
     def __getitem__(self, place: slice) -> tuple[Point, ...]: ...
     def __getitem__(self, index: int | slice) -> Point | tuple[Point, ...]:
         if isinstance(index, slice):
-            return tuple(TemplatePoints(self._device, self.of_template[index]))
-        return with_device(self.of_template[index], self._device)
+            return tuple(TemplatePoints(self.device, self.of_template[index]))
+        return with_device(self.of_template[index], self.device)
 
     def __iter__(self) -> Iterator[Point]:
-        return (with_device(point, self._device) for point in self.of_template)
+        return (with_device(point, self.device) for point in self.of_template)
 
     def __eq__(self, other: object) -> bool:
-        if isinstance(other, TemplatePoints) and other._device == self._device:
+        if isinstance(other, TemplatePoints) and other.device == self.device:
             return self.of_template == other.of_template or tuple(self) == tuple(other)
         return isinstance(other, Sequence) and tuple(self) == tuple(other)
 
     def __hash__(self) -> int:
         return hash(tuple(self))
+
+
+class SharedPoints(msgspec.Struct, frozen=True, eq=False):
+    """The points of a layout and their columns, shared by all devices of a template."""
+
+    points: tuple[Point, ...]
+    index: dict[str, int]
+    origin: object  # the tag collection that the points were taken from, compared by identity
+
+
+class DevicePoints(TemplatePoints):
+    """Template points of a driver's layout. If they are read often, the layout replaces them with a tuple.
+
+    Most layouts never need their points after startup, but some payload formats read them for every value.
+    """
+
+    __slots__ = ("_reads_left", "layout", "shared")
+
+    PASSES_MAX: Final = 8  # passes over all points before they are kept
+
+    def __init__(self, device: str, shared: SharedPoints) -> None:
+        super().__init__(device, shared.points)
+        self.shared: Final = shared
+        self.layout: Layout | None = None  # set by the layout
+        self._reads_left = self.PASSES_MAX * len(shared.points)
+
+    @overload
+    def __getitem__(self, place: int) -> Point: ...
+    @overload
+    def __getitem__(self, place: slice) -> tuple[Point, ...]: ...
+    def __getitem__(self, index: int | slice) -> Point | tuple[Point, ...]:
+        self._count_reads(1)
+        return super().__getitem__(index)
+
+    def __iter__(self) -> Iterator[Point]:
+        self._count_reads(len(self.of_template))
+        return super().__iter__()
+
+    def _count_reads(self, count: int) -> None:
+        self._reads_left -= count
+        layout = self.layout
+        if self._reads_left < 0 and layout is not None and layout.points is self:
+            layout.points = tuple(super().__iter__())
 
 
 def with_device(point: Point, device: str) -> Point:
@@ -145,6 +188,8 @@ class Layout:
         self.points: Sequence[Point] = points if isinstance(points, TemplatePoints) else tuple(points)
         self.index: Final = _index(self.points, like)
         self.attributes = dict(attributes or {})
+        if isinstance(points, DevicePoints) and points.layout is None:
+            points.layout = self
         if len(self.index) != len(self.points):
             raise ValueError(f"layout {device}/{scan}: duplicate tag")
 
@@ -157,12 +202,17 @@ class Layout:
         self.points, self.attributes = other.points, other.attributes
 
     @property
+    def declared_points(self) -> Sequence[Point]:
+        """The points as declared, which are quicker to read. Those from a template have no device name."""
+        return _of_template(self.points)
+
+    @property
     def is_inner(self) -> bool:
         """Whether the layout is internal to a bridge or a server. Rules do not match it."""
         return self.device.startswith(INTERNAL_PREFIX)
 
     def __len__(self) -> int:
-        return len(self.points)
+        return len(self.index)
 
     def __repr__(self) -> str:
         return f"Layout({self.device!r}, scan={self.scan!r}, {len(self.points)} points)"
@@ -170,6 +220,8 @@ class Layout:
 
 def _index(points: Sequence[Point], like: Layout | None) -> dict[str, int]:
     """Return a mapping from tag to column, reusing the index of `like` if it is equal."""
+    if isinstance(points, DevicePoints):
+        return points.shared.index
     if like is not None and _of_template(points) is _of_template(like.points):
         return like.index
     index = {point.tag: column for column, point in enumerate(_of_template(points))}

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Iterator, Sequence
+import functools
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import compress
-from operator import eq, itemgetter, ne
+from operator import attrgetter, eq, itemgetter, ne
 from typing import Any, Final
 
 import msgspec
@@ -17,6 +18,8 @@ from gateway.core.quality import Quality
 
 _NEVER_NS: Final = 1 << 63
 _TOGETHER_SHARE: Final = 20  # heartbeats due within 1/20 of their period go out together
+_DEADBAND: Final = attrgetter("deadband")
+_DEADBAND_PERCENT: Final = attrgetter("deadband_percent")
 
 
 class ReportOn(enum.Enum):
@@ -82,9 +85,8 @@ class Reporter:
         self._columns = columns = _normalise_columns(layout, columns)
         self._pick = None if columns is None else picker(columns)
         layout_columns = range(len(layout)) if columns is None else columns
-        self._index_of = {column: index for index, column in enumerate(layout_columns)}
-        bands = [deadband_of(layout, column) for column in layout_columns]
-        self._deadbands: list[float] | None = bands if any(bands) else None
+        self._index_of = _indexes(layout_columns)
+        self._deadbands = _deadbands(layout, layout_columns)
         self._latest: Batch | None = None  # latest values of all selected columns
         # last reported values; copied to a list on a partial update
         self._last: list[Value] | tuple[Value, ...] = []
@@ -433,9 +435,24 @@ def picker(columns: tuple[int, ...]) -> Any:
     return itemgetter(*columns)
 
 
+@functools.lru_cache(maxsize=256)
+def _indexes(columns: range | tuple[int, ...]) -> Mapping[int, int]:
+    """Return the index of each column. Reporters with equal columns share the result."""
+    return {column: index for index, column in enumerate(columns)}
+
+
+def _deadbands(layout: Layout, columns: Sequence[int]) -> list[float] | None:
+    """Return the deadbands of the columns, or None if none has one."""
+    points = layout.declared_points
+    if not any(map(_DEADBAND, points)) and not any(map(_DEADBAND_PERCENT, points)):
+        return None
+    bands = [deadband_of(layout, column) for column in columns]
+    return bands if any(bands) else None
+
+
 def deadband_of(layout: Layout, column: int) -> float:
     """Return the change that a point must exceed to be reported, in engineering units."""
-    point = layout.points[column]
+    point = layout.declared_points[column]
     if point.deadband_percent and point.low is not None and point.high is not None:
         return max(point.deadband, (point.high - point.low) * point.deadband_percent / 100)
     return point.deadband

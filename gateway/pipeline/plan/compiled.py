@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import msgspec
 
 from gateway.config.bounded_read import digest_of_file
+from gateway.config.device_tags import per_template
 from gateway.config.load import ConfigErrors
 from gateway.config.packages import PluginError
-from gateway.config.site import LinkSpec, Site
+from gateway.config.site import LinkSpec, Site, TagSpec
 from gateway.config.sources import Sources
 from gateway.core.driver import CompiledLink, CompiledServer, LinkDriver
 from gateway.core.errors import Problem
@@ -237,10 +238,14 @@ def have_same_uplinks(uplinks: Mapping[str, CompiledUplink], other: Mapping[str,
 def fingerprint(site: Site, link: str) -> tuple[object, ...]:
     """Return a link's inputs other than its own section: devices, scan classes and file digests."""
     devices = site.devices_of(link)
-    classes = {tag.model.scan for device in devices for tag in device.tags.values()}
+    classes = {scan for device in devices for scan in per_template(device.tags, _scan_classes)}
     of_devices = {file for device in devices for file in device.model.files()}
     files = tuple(map(digest_of_file, [*site.links[link].model.files(), *sorted(of_devices)]))
     return (tuple(devices), tuple(site.scans[name] for name in sorted(classes)), files)
+
+
+def _scan_classes(specs: Mapping[str, TagSpec]) -> set[str]:
+    return {tag.model.scan for tag in specs.values()}
 
 
 def _is_same(before: tuple[Any, ...], now: tuple[Any, ...]) -> bool:

@@ -8,7 +8,7 @@ import msgspec
 
 from gateway.config.device_tags import DeviceTags
 from gateway.config.site import DeviceSpec, Site, TagSpec
-from gateway.core.point import Layout, Point, TemplatePoints
+from gateway.core.point import DevicePoints, Layout, Point, TemplatePoints
 
 
 def is_same_to_driver(before: Iterable[DeviceSpec], now: Iterable[DeviceSpec]) -> bool:
@@ -60,11 +60,13 @@ def with_current_labels(layout: Layout, site: Site) -> Layout:
     device = site.devices.get(layout.device)
     if device is None:
         return layout
-    if isinstance(layout.points, TemplatePoints):  # always built from the current configuration
-        return layout
     specs = device.tags.template_tags.specs if isinstance(device.tags, DeviceTags) else device.tags
-    if device.attributes == layout.attributes and all(
-        _has_current_labels(point, specs.get(point.tag)) for point in layout.points
+    is_current = isinstance(layout.points, DevicePoints) and layout.points.shared.origin is specs
+    if type(layout.points) is TemplatePoints:  # window tags: always built from the current configuration
+        return layout
+    if device.attributes == layout.attributes and (
+        is_current
+        or all(_has_current_labels(point, specs.get(point.tag)) for point in layout.declared_points)
     ):
         return layout
     points = tuple([_relabelled_point(point, specs.get(point.tag)) for point in layout.points])

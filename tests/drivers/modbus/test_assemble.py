@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from drivers.modbus.assemble import decoder_factory, make_driver, write_targets
+from drivers.modbus.assemble import make_driver
 from drivers.modbus.wire.pdu import Table
+from drivers.modbus.write_targets import WriteTargets
 from gateway.config.load import check, load
 from tests.aio.memory import LoopClock
 from tests.config.kinds import kinds
@@ -145,10 +146,12 @@ def test_shift_moves_every_tag_its_scale_factor_and_what_is_written() -> None:
     (part,) = parts.scans
     spans = [(block.start, block.count) for block in part.plan.blocks]
     assert spans == [(84, 2), (100, 1)]
-    decode = decoder_factory(part)(part.plan.blocks[0])[0]
+    decode = part.get_decoder(part.plan.blocks[0]).decode
     assert decode(bytes.fromhex("0019 FFFF")) == ((2.5,), 0)
-    ((name, target),) = write_targets(part)
-    assert (name, target.start) == (("d", "limit"), 100)
+    targets = WriteTargets(parts.scans)
+    target = targets.get("d", "limit")
+    assert target is not None
+    assert (target.start, targets.get("d", "power")) == (100, None)
 
 
 def test_out_of_range_shift_is_reported_with_the_tag() -> None:

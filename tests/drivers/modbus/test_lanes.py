@@ -26,7 +26,7 @@ def block_of(fields):
     count = last.start + last.extent - 7
     decode = compile_block(fields, table=Table.HOLDING_REGISTERS, start=7, count=count)
     columns = tuple(range(len(fields)))
-    lanes = build_lanes(fields, start=7)
+    lanes = build_lanes(fields, starts=[field.start - 7 for field in fields])
     return BlockRead(block=None, pdu=b"", decode=decode, columns=columns, lanes=lanes), 2 * count
 
 
@@ -77,5 +77,5 @@ def test_unlike_is_unset_after_a_failure_or_a_bad_value():
     ],
 )
 def test_other_blocks_are_compared_by_value(fields):
-    assert build_lanes(fields, start=7) is None
+    assert build_lanes(fields, starts=[field.start - 7 for field in fields]) is None
     assert Fraction(SCALE.shift, SCALE.denominator) == -40

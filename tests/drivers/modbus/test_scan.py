@@ -7,11 +7,12 @@ import struct
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from drivers.modbus.decode import compile_block
+from drivers.modbus.block_decoder import BlockDecoder, block_decoder
+from drivers.modbus.columns import Coded, Fields
 from drivers.modbus.device_scan import Device, ReadJob, Scan
 from drivers.modbus.field import DataType, Field
 from drivers.modbus.planner import PROBE_INTERVAL_NS, Block, Options, RequestedValue, make_plan
-from drivers.modbus.scan import Assembly, BlockRead, Decode
+from drivers.modbus.scan import Assembly, BlockRead
 from drivers.modbus.wire.client import Event, ExceptionResponse, Lost, Response
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.core import quality as q
@@ -46,14 +47,14 @@ class Bench:
             device=self.device,
             layout=layout(len(places)),
             plan=make_plan(values, Options(max_hole=max_hole, max_registers=20)),
-            compile_decode=self._compile,
+            get_decoder=self._decoder,
         )
         self.illegal: set[int] = set()
         self.asked = 0
 
-    def _compile(self, block: Block) -> tuple[Decode, tuple[int, ...], None]:
-        fields = tuple(self.fields[column] for column in block.columns)
-        return compile_block(fields, table=block.table, start=block.start, count=block.count), (), None
+    def _decoder(self, block: Block) -> BlockDecoder:
+        codings = tuple(Coded(Field(type=field.type, start=0), field.count) for field in self.fields)
+        return block_decoder(Fields(codings, [field.start for field in self.fields]), block)
 
     def respond(self, job: ReadJob) -> Event:
         _function, start, count = struct.unpack(">BHH", job.block.pdu)

@@ -1,0 +1,112 @@
+"""Builds the write targets of a link's tags on first use, because few tags ever receive a command."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterable
+from typing import Final
+
+import msgspec
+
+from drivers.modbus import decode, encode, field
+from drivers.modbus.columns import moved
+from drivers.modbus.config import ModbusDevice
+from drivers.modbus.scale import POWER_MAX, Scale, ScalePower
+from drivers.modbus.scan_parts import ScanParts, device_model, tag_model
+from drivers.modbus.tag import ModbusTag
+from drivers.modbus.wire.pdu import Table
+from drivers.modbus.write import BitWrite, ByPower, WriteFunction, WriteTarget
+from gateway.core.point import Value
+
+_FUNCTIONS: Final = {function.value: function for function in WriteFunction}
+_BIT_WRITES: Final = {mode.value: mode for mode in BitWrite}
+
+
+class WriteTargets:
+    """The write targets of a link, by device and tag."""
+
+    def __init__(self, scans: Iterable[ScanParts]) -> None:
+        self._scans: Final[dict[str, list[ScanParts]]] = {}
+        for part in scans:
+            self._scans.setdefault(part.device.name, []).append(part)
+        self._cache: Final[dict[tuple[str, str], WriteTarget]] = {}  # at most one entry per writable tag
+
+    @property
+    def read_modify_write_units(self) -> set[int]:
+        """The units with a device that writes parts of a register by read-modify-write."""
+        models = (device_model(parts[0].device) for parts in self._scans.values())
+        return {model.unit for model in models if _BIT_WRITES[model.bit_write] is BitWrite.READ_MODIFY_WRITE}
+
+    def get(self, device: str, tag: str) -> WriteTarget | None:
+        """Return the target of a tag, or None if the tag does not exist or is read-only."""
+        target = self._cache.get((device, tag))
+        if target is not None:
+            return target
+        part = next((part for part in self._scans.get(device, ()) if tag in part.layout.index), None)
+        if part is None:
+            return None
+        model = tag_model(part.device.tags[tag])
+        if model.write is None:
+            return None
+        target = _target(device_model(part.device), model, part.fields[part.layout.index[tag]])
+        self._cache[device, tag] = target
+        return target
+
+
+def _target(model: ModbusDevice, tag: ModbusTag, value_field: field.Field) -> WriteTarget:
+    write, table = tag.write, tag.at.table
+    assert write is not None  # only called for writable tags
+    by_power = None
+    if isinstance(value_field.scale, ScalePower):
+        by_power = _by_power(model, tag, value_field, value_field.scale)
+        # only the location is needed here, not the scaling
+        value_field = msgspec.structs.replace(value_field, scale=None)
+    low, high = tag.write_limits()
+    return WriteTarget(
+        unit=model.unit,
+        table=table,
+        start=value_field.start,
+        count=value_field.count,
+        encode=_encoder(value_field, low=low, high=high),
+        decode=_single_decoder(value_field, table),
+        function=_FUNCTIONS[write.function or model.write_function],
+        mask=encode.wire_mask(value_field),
+        bit_write=_BIT_WRITES[model.bit_write],
+        verify_within_ns=write.within_ns if write.verify == "readback" else 0,
+        by_power=by_power,
+        attempts=write.attempts,
+    )
+
+
+def _by_power(model: ModbusDevice, tag: ModbusTag, value_field: field.Field, scale: ScalePower) -> ByPower:
+    targets: dict[int, WriteTarget] = {}  # cache with at most one entry per power of ten
+
+    def target(power: int) -> WriteTarget:
+        cached = targets.get(power)
+        if cached is None:
+            line = Scale.from_factor(10.0**power)
+            cached = targets[power] = _target(model, tag, msgspec.structs.replace(value_field, scale=line))
+        return cached
+
+    factor = field.Field(type=field.DataType.INT16, start=scale.register, order=value_field.order)
+    read = _single_decoder(factor, tag.at.table)
+
+    def power(data: bytes) -> int | None:
+        exponent = read(data)
+        return exponent if isinstance(exponent, int) and abs(exponent) <= POWER_MAX else None
+
+    return ByPower(scale.register, power, target)
+
+
+def _encoder(value_field: field.Field, *, low: float | None, high: float | None) -> Callable[[Value], bytes]:
+    return lambda value: encode.encode(value_field, value, low=low, high=high)
+
+
+def _single_decoder(value_field: field.Field, table: Table) -> Callable[[bytes], Value]:
+    return _shared_single_decoder(moved(value_field, -value_field.start), table)
+
+
+@functools.lru_cache(maxsize=1024)
+def _shared_single_decoder(value_field: field.Field, table: Table) -> Callable[[bytes], Value]:
+    decoder = decode.compile_block([value_field], table=table, start=0, count=value_field.count)
+    return lambda data: decoder(data)[0][0]
