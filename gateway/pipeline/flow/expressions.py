@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import copy
 import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
@@ -194,6 +195,12 @@ class BlockExpressions:
             else None
         )
 
+    def without_state(self) -> BlockExpressions:
+        """Return a copy without previous values, for another layout with the same tags and expressions."""
+        block = copy.copy(self)
+        block._memory = {}  # noqa: SLF001 - an instance of this class
+        return block
+
     def is_like(self, other: BlockExpressions) -> bool:
         """Return whether `other` has the same expressions, so that the state can be kept."""
         return _comparison_key(self) == _comparison_key(other)
@@ -354,7 +361,7 @@ def _comparison_key(block: BlockExpressions) -> list[tuple[object, ...]]:
         (
             tag,
             tag_expression.expression.source,
-            tag_expression.point,
+            msgspec.structs.replace(tag_expression.point, device=""),  # as for a tag from a template
             tag_expression.given,
             tag_expression.below,
             tag_expression.above,

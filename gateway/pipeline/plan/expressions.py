@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Final, TypeVar
 
 import msgspec
 
-from gateway.config.device_tags import filter_tags
+from gateway.config.device_tags import filter_tags, per_template
 from gateway.config.site import Site, TagSpec
 from gateway.config.tag import Tag
 from gateway.config.virtual import is_read
 from gateway.core.errors import Problem
-from gateway.core.point import Layout, Value, ValueType
+from gateway.core.point import DevicePoints, Layout, SharedPoints, Value, ValueType, with_device
 from gateway.pipeline.flow.expressions import BlockExpressions, TagExpression, Write
 from gateway.pipeline.translate.expression import (
     KIND_OF,
+    NAMES,
     Expression,
     ExpressionError,
     Kind,
@@ -24,34 +26,108 @@ from gateway.pipeline.translate.expression import (
 from gateway.pipeline.translate.expression_inverse import invert
 from gateway.pipeline.translate.units import UnitError, conversion
 
+Item = TypeVar("Item")
+
 
 class Expressions(msgspec.Struct):
     """The compiled expressions of all links."""
 
     blocks: dict[Layout, BlockExpressions]
-    tags: dict[str, TagExpression]  # by device/tag
-    writes: dict[str, Write]  # by device/tag
+    tags: Mapping[str, TagExpression]  # by device/tag
+    writes: Mapping[str, Write]  # by device/tag
     problems: list[Problem]
+
+
+class _DeviceExpressions(msgspec.Struct):
+    """The compiled expressions of one device or template, by tag."""
+
+    tags: dict[str, TagExpression]
+    writes: dict[str, Write]
+    problems: list[Problem]
+
+
+class _ByName(Mapping[str, Item]):
+    """A view by device/tag of tables by tag, which devices of one template share."""
+
+    def __init__(self, tables: Mapping[str, Mapping[str, Item]], bind: Callable[[Item, str], Item]) -> None:
+        """`bind(item, device)` adapts a shared item to a device."""
+        self._tables: Final = {device: table for device, table in tables.items() if table}
+        self._bind: Final = bind
+
+    def __getitem__(self, name: str) -> Item:
+        device, _, tag = name.partition("/")
+        return self._bind(self._tables[device][tag], device)
+
+    def __iter__(self) -> Iterator[str]:
+        return (f"{device}/{tag}" for device, table in self._tables.items() for tag in table)
+
+    def __len__(self) -> int:
+        return sum(map(len, self._tables.values()))
+
+    def __bool__(self) -> bool:
+        return bool(self._tables)
 
 
 def compile_expressions(site: Site, layouts: Iterable[Layout]) -> Expressions:
     """Compile all tag expressions. Errors are collected in the result's `problems`."""
-    expressions = Expressions({}, {}, {}, [])
-    for device in site.devices.values():
-        for spec in filter_tags(device.tags, _has_read_conversion).values():
-            source = _source(spec, expressions.problems)
-            if source is not None:
-                _compile_tag(spec, source, expressions)
-    if expressions.tags:
-        for layout in layouts:
-            tags = {
-                point.tag: expressions.tags[point.name]
-                for point in layout.points
-                if point.name in expressions.tags
-            }
-            if tags:
-                expressions.blocks[layout] = BlockExpressions(layout, tags)
+    tags: dict[str, dict[str, TagExpression]] = {}
+    writes: dict[str, dict[str, Write]] = {}
+    problems: list[Problem] = []
+    for name, device in site.devices.items():
+        specs = filter_tags(device.tags, _has_read_conversion)
+        if not specs:
+            continue
+        compiled = per_template(specs, _compile_tags)
+        if compiled.problems:  # compile again, so that their paths name this device
+            problems += _compile_tags(specs).problems
+        tags[name], writes[name] = compiled.tags, compiled.writes
+    return Expressions(
+        blocks=_blocks(layouts, tags) if tags else {},
+        tags=_ByName(tags, _for_device),
+        writes=_ByName(writes, lambda write, _device: write),
+        problems=problems,
+    )
+
+
+def _compile_tags(specs: Mapping[str, TagSpec]) -> _DeviceExpressions:
+    expressions = _DeviceExpressions({}, {}, [])
+    for spec in specs.values():
+        source = _source(spec, expressions.problems)
+        if source is not None:
+            _compile_tag(spec, source, expressions)
     return expressions
+
+
+def _for_device(tag: TagExpression, device: str) -> TagExpression:
+    return tag if tag.point.device else msgspec.structs.replace(tag, point=with_device(tag.point, device))
+
+
+def _blocks(
+    layouts: Iterable[Layout], by_device: Mapping[str, Mapping[str, TagExpression]]
+) -> dict[Layout, BlockExpressions]:
+    """Return the expressions of each layout that has any. Devices of one template differ only in state."""
+    blocks: dict[Layout, BlockExpressions] = {}
+    shared: dict[tuple[SharedPoints, int], BlockExpressions | None] = {}
+    for layout in layouts:
+        if isinstance(layout.points, DevicePoints):
+            # A link that survives a reload keeps its points, while its devices may get other expressions.
+            key = layout.points.shared, id(by_device.get(layout.device))
+            if key not in shared:
+                shared[key] = _block(layout, by_device)
+            if (first := shared[key]) is not None:
+                blocks[layout] = first.without_state()
+        elif (block := _block(layout, by_device)) is not None:
+            blocks[layout] = block
+    return blocks
+
+
+def _block(layout: Layout, by_device: Mapping[str, Mapping[str, TagExpression]]) -> BlockExpressions | None:
+    tags = {
+        point.tag: table[point.tag]
+        for point in layout.declared_points
+        if point.tag in (table := by_device.get(point.device or layout.device, {}))
+    }
+    return BlockExpressions(layout, tags) if tags else None
 
 
 def _has_read_conversion(model: Tag) -> bool:
@@ -77,7 +153,7 @@ def _source(spec: TagSpec, problems: list[Problem]) -> str | None:
         return None
 
 
-def _compile_tag(spec: TagSpec, source: str, expressions: Expressions) -> None:
+def _compile_tag(spec: TagSpec, source: str, expressions: _DeviceExpressions) -> None:
     raw_type, result_type = spec.model.value_type(), spec.point.type
     if raw_type not in KIND_OF:
         expressions.problems.append(
@@ -114,27 +190,25 @@ def _compile_tag(spec: TagSpec, source: str, expressions: Expressions) -> None:
         )
         return
     beyond = spec.model.out_of_range
-    expressions.tags[spec.point.name] = TagExpression(
-        spec.point, raw_type, expression, beyond.below, beyond.above
-    )
+    expressions.tags[spec.name] = TagExpression(spec.point, raw_type, expression, beyond.below, beyond.above)
     write = spec.model.write
     if write is None:
         return
     if write.expr is not None:
         _compile_write(spec, write.expr, raw_type, expressions)
         return
-    inverse = invert(expression, into=raw_type)
+    inverse = _invert_cached(source, raw_type)
     if inverse is None:
         actual = f"write for {source!r}, which cannot be inverted"
         expected = "expr: under write, to convert a written value to the device's value"
         expressions.problems.append(Problem((*spec.path, "write"), actual, expected))
         return
-    expressions.writes[spec.point.name] = inverse
+    expressions.writes[spec.name] = inverse
 
 
-def _compile_write(spec: TagSpec, source: str, raw_type: ValueType, expressions: Expressions) -> None:
+def _compile_write(spec: TagSpec, source: str, raw_type: ValueType, expressions: _DeviceExpressions) -> None:
     try:
-        expression = compile_expression(source, value=KIND_OF[spec.point.type], names=("value",))
+        expression = _compile_cached(source, KIND_OF[spec.point.type], ("value",))
     except ExpressionError as error:
         expressions.problems.append(Problem((*spec.path, "write", "expr"), error.found, error.expected))
         return
@@ -151,7 +225,7 @@ def _compile_write(spec: TagSpec, source: str, raw_type: ValueType, expressions:
         raw_value: Value = call(value)
         return float(raw_value) if is_float and isinstance(raw_value, int) else raw_value
 
-    expressions.writes[spec.point.name] = write
+    expressions.writes[spec.name] = write
 
 
 def _is_compatible(kind: Kind, required: ValueType) -> bool:
@@ -159,6 +233,11 @@ def _is_compatible(kind: Kind, required: ValueType) -> bool:
 
 
 @functools.lru_cache(maxsize=4096)
-def _compile_cached(source: str, kind: Kind) -> Expression:
-    """Compile an expression, cached so that devices with the same template share it."""
-    return compile_expression(source, value=kind)
+def _compile_cached(source: str, kind: Kind, names: tuple[str, ...] = NAMES) -> Expression:
+    """Compile an expression, cached so that equal ones are compiled once."""
+    return compile_expression(source, value=kind, names=names)
+
+
+@functools.lru_cache(maxsize=4096)
+def _invert_cached(source: str, raw_type: ValueType) -> Write | None:
+    return invert(_compile_cached(source, KIND_OF[raw_type]), into=raw_type)

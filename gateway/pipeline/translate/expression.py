@@ -11,8 +11,8 @@ Anything else is rejected with its position. The length of the source bounds the
 from __future__ import annotations
 
 import ast
-import copy
 import enum
+import functools
 import math
 import warnings
 from collections.abc import Callable, Iterable, Mapping
@@ -177,6 +177,7 @@ _BITWISE: Final = (ast.BitAnd, ast.BitOr, ast.BitXor)
 _DIVIDES: Final = (ast.Div, ast.FloorDiv, ast.Mod)
 _EQUALITY: Final = (ast.Eq, ast.NotEq)
 _ORDER: Final = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
+_START: Final[Mapping[str, Any]] = {"lineno": 1, "col_offset": 0}  # the position of generated nodes
 
 
 def compile_expression(
@@ -438,30 +439,24 @@ def _is_zero(node: ast.expr) -> bool:
     return isinstance(node, ast.Constant) and node.value == 0
 
 
-class _Powers(ast.NodeTransformer):
-    """Rewrites `a ** b` to float `pow(a, b)`, which avoids huge integers and complex roots of negative
-    numbers.
+def _rewrite(node: Any, indices: Mapping[str, int]) -> Any:
+    """Return a copy of a tree that is ready for `compile`, with each name in `indices` as `values[index]`.
+
+    `a ** b` becomes float `pow(a, b)`, which avoids huge integers and complex roots of negative numbers.
     """
-
-    def visit_BinOp(self, node: ast.BinOp) -> ast.expr:
-        self.generic_visit(node)
-        if not isinstance(node.op, ast.Pow):
+    if isinstance(node, list):
+        return [_rewrite(item, indices) for item in node]
+    if not isinstance(node, ast.expr) or isinstance(node, ast.Constant):
+        return node
+    if isinstance(node, ast.Name):
+        if node.id not in indices:
             return node
-        power = ast.Call(ast.Name("pow", ast.Load()), [node.left, node.right], [])
-        return ast.copy_location(power, node)
-
-
-class _NameIndexer(ast.NodeTransformer):
-    """Rewrites each name to `values[index]`."""
-
-    def __init__(self, places: Mapping[str, int]) -> None:
-        self._indices = places
-
-    def visit_Name(self, node: ast.Name) -> ast.expr:
-        index = self._indices.get(node.id)
-        if index is None:
-            return node
-        return ast.Subscript(ast.Name("values", ast.Load()), ast.Constant(index), ast.Load())
+        values, index = ast.Name("values", ast.Load(), **_START), ast.Constant(indices[node.id], **_START)
+        return ast.Subscript(values, index, ast.Load(), **_START)
+    if isinstance(node, ast.BinOp) and isinstance(node.op, ast.Pow):
+        arguments = _rewrite([node.left, node.right], indices)
+        return ast.Call(ast.Name("pow", ast.Load(), **_START), arguments, [], **_START)
+    return type(node)(*[_rewrite(getattr(node, name), indices) for name in node._fields], **_START)
 
 
 def compile_block(parts: Iterable[tuple[Mapping[str, int], Expression]]) -> Function:
@@ -469,18 +464,28 @@ def compile_block(parts: Iterable[tuple[Mapping[str, int], Expression]]) -> Func
     results.
 
     Each expression comes with a mapping from its names to indices in that sequence. An exception in any
-    expression propagates.
+    expression propagates. Equal blocks share one function.
     """
-    results = [_NameIndexer(indices).visit(copy.deepcopy(expression.tree)) for indices, expression in parts]
-    return _function(ast.Tuple(results, ast.Load()), ("values",))
+    return _block_function(
+        tuple([(tuple(indices.items()), expression.tree) for indices, expression in parts])
+    )
+
+
+@functools.lru_cache(maxsize=256)
+def _block_function(parts: tuple[tuple[tuple[tuple[str, int], ...], ast.expr], ...]) -> Function:
+    """Compile a block. Trees are compared by identity, which works because callers cache expressions."""
+    results = [_rewrite(tree, dict(indices)) for indices, tree in parts]
+    return _lambda(ast.Tuple(results, ast.Load(), **_START), ("values",))
 
 
 def _function(tree: ast.expr, names: tuple[str, ...]) -> Function:
-    body = _Powers().visit(copy.deepcopy(tree))
-    arguments = ast.arguments(
-        posonlyargs=[], args=[ast.arg(name) for name in names], kwonlyargs=[], kw_defaults=[], defaults=[]
-    )
-    lambda_tree = ast.fix_missing_locations(ast.Expression(ast.Lambda(arguments, body)))
+    return _lambda(_rewrite(tree, {}), names)
+
+
+def _lambda(body: ast.expr, names: tuple[str, ...]) -> Function:
+    parameters = [ast.arg(name, **_START) for name in names]
+    arguments = ast.arguments(posonlyargs=[], args=parameters, kwonlyargs=[], kw_defaults=[], defaults=[])
+    lambda_tree = ast.Expression(ast.Lambda(arguments, body, **_START))
     code: CodeType = compile(lambda_tree, "<expression>", "eval")
     space: dict[str, Any] = {name: signature[0] for name, signature in FUNCTIONS.items()}
     space["__builtins__"] = {}
