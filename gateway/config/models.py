@@ -385,6 +385,11 @@ class Uplink(Model):
         return None
 
     @property
+    def restricts_topics(self) -> bool:
+        """Whether `topic_problem` can report a problem. If not, it need not be called for every tag."""
+        return type(self).topic_problem is not Uplink.topic_problem
+
+    @property
     def are_limits_sure(self) -> bool:
         """Whether a topic reported by `topic_problem` is an error rather than a warning."""
         return True

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator
+from functools import partial
 from typing import Final
 
 from gateway.config.faults import Collector, locate, missing_key, validate
@@ -14,10 +15,11 @@ from gateway.config.model import PLACEHOLDERS
 from gateway.config.models import Commands
 from gateway.config.publish import Publish
 from gateway.config.scalars import choice, format_choices
-from gateway.config.selection import Selection, attributes_of
+from gateway.config.selection import Selection, attributes_of, declared_tags
 from gateway.config.site import CommandRule, DeviceSpec, PublishRule, UplinkSpec
 from gateway.config.topics import Topics, TopicUse
 from gateway.config.tree import FilePosition, Mapping, Node, Sequence, to_python
+from gateway.config.values import NAME_SIZE_MAX
 from gateway.core.errors import PathPart
 
 TOPIC_BYTES_MAX: Final = 65_535  # MQTT 5.0 §1.5.4: the length of a string is two bytes
@@ -87,8 +89,7 @@ class Rules:
                 self._add_error(node, ("home_assistant",), "home_assistant with status: false", expected)
             self._check_traffic(node, model, uplink)
             if model.topic:
-                for use, topic in self._render_topics(model, model.topic, position, "publish"):
-                    self.topics.claim(uplink, topic, use)
+                self._claim_topics(uplink, model, model.topic, position, "publish")
             else:
                 self._claim_metrics(model, locate(node, ("match",), node.place))
             rules.append(rule)
@@ -110,8 +111,7 @@ class Rules:
                 if not text:
                     continue
                 position = locate(node, (key,), node.place)
-                for use, topic in self._render_topics(model, text, position, purpose):
-                    self.topics.claim(uplink, topic, use)
+                self._claim_topics(uplink, model, text, position, purpose)
             self.selection.check_writable(node, model.match, model.where)
             rules.append(CommandRule(index=index, uplink=model.uplink, model=model, path=("commands", index)))
         return tuple(rules)
@@ -191,63 +191,84 @@ class Rules:
     def _add_error(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
         self._errors.add((locate(node, path, node.place), found, expected))
 
-    def _render_topics(
-        self, rule: Publish | Commands, text: str, position: FilePosition, purpose: str
-    ) -> Iterator[tuple[TopicUse, str]]:
-        """Yield each topic that a rule produces, with the point or device that uses it."""
+    def _claim_topics(
+        self, uplink: UplinkSpec, rule: Publish | Commands, text: str, position: FilePosition, purpose: str
+    ) -> None:
+        """Claim each topic that a rule produces for the point or device that uses it."""
         parts = re.split(r"\{([^{}]*)\}", text)
         per_tag = "tag" in parts[1::2]
-        tells_device = isinstance(rule, Publish) and rule.identifies_device
+        is_shared = isinstance(rule, Publish) and rule.identifies_device
         missing: set[str] = set()
-        for device, tags in self.selection.matching(rule.match, rule.where):
-            base = {**self._names, "device": device.name}
-            around_tag = None if rule.rename else _around_tag(parts, {**device.attributes, **base})
-            for tag in tags:
-                spec = device.tags[tag]
-                if isinstance(rule, Commands) and not spec.point.writable:
-                    continue
-                owner = f"{device.name}/{tag}" if per_tag else device.name
-                if tells_device:
-                    owner = f"{tag} of several devices" if per_tag else "several devices"
-                if around_tag is not None and not spec.model.attributes:
-                    topic = tag.join(around_tag)
-                    if len(topic) <= _SAFE_TOPIC_LENGTH:
-                        yield TopicUse(position, purpose, owner), topic
-                        continue
-                values = {**attributes_of(device, spec), **base, "tag": tag}
-                for name, table in rule.rename.items():
-                    if name in values:
-                        values[name] = table.get(values[name], values[name])
-                if absent := [name for name in parts[1::2] if name not in values]:
-                    for name in absent:
-                        if name not in missing:
-                            problem = f"{{{name}}}, which device {device.name} does not have"
-                            self._errors.add(
-                                (position, problem, f"attributes: {{{name}: …}} in every matching device")
-                            )
-                        missing.add(name)
-                    continue
-                topic = "".join(values[part] if index % 2 else part for index, part in enumerate(parts))
+
+        def use_of(device: str, tag: str) -> TopicUse:
+            if is_shared:
+                owner = f"{tag} of several devices" if per_tag else "several devices"
+            else:
+                owner = f"{device}/{tag}" if per_tag else device
+            return TopicUse(position, purpose, owner)
+
+        for device, matched in self.selection.matching(rule.match, rule.where):
+            specs = declared_tags(device)
+            tags = matched if isinstance(rule, Publish) else [t for t in matched if specs[t].point.writable]
+            if not tags:
+                continue
+            around_tag = self._around_tag(parts, rule, device)
+            if around_tag is not None:
+                self.topics.claim_for_tags(uplink, around_tag, tags, partial(use_of, device.name))
+                continue
+            for tag, topic in self._render_topics(parts, rule, device, tags, position, missing):
                 if len(topic.encode()) > TOPIC_BYTES_MAX:
                     self._errors.add(
                         (position, f"a topic of {len(topic.encode())} bytes", f"at most {TOPIC_BYTES_MAX}")
                     )
                     return
-                yield TopicUse(position, purpose, owner), topic
+                self.topics.claim(uplink, topic, use_of(device.name, tag))
 
+    def _around_tag(self, parts: list[str], rule: Publish | Commands, device: DeviceSpec) -> list[str] | None:
+        """Return the fixed strings around each {tag} in a device's topic.
 
-def _around_tag(parts: list[str], values: dict[str, str]) -> list[str] | None:
-    """Return the fixed strings around each {tag} in a topic, or None if it depends on more than the tag's
-    name.
-    """
-    texts = [""]
-    for index, part in enumerate(parts):
-        if index % 2 == 0:
-            texts[-1] += part
-        elif part == "tag":
-            texts.append("")
-        elif part in values and part != "scan":
-            texts[-1] += values[part]
-        else:
-            return None
-    return texts
+        Return None if the topic depends on more than the tag's name, or may be too long.
+        """
+        fixed = {**self._names, "device": device.name}
+        texts = [""]
+        for index, part in enumerate(parts):
+            if index % 2 == 0:
+                texts[-1] += part
+            elif part == "tag":
+                if "tag" in rule.rename:
+                    return None
+                texts.append("")
+            else:
+                value = fixed[part] if part in fixed else self.selection.common_attribute(device, part)
+                if value is None:
+                    return None
+                texts[-1] += rule.rename.get(part, {}).get(value, value)
+        length_max = sum(map(len, texts)) + (len(texts) - 1) * NAME_SIZE_MAX
+        return texts if length_max <= _SAFE_TOPIC_LENGTH else None
+
+    def _render_topics(
+        self,
+        parts: list[str],
+        rule: Publish | Commands,
+        device: DeviceSpec,
+        tags: Iterable[str],
+        position: FilePosition,
+        missing: set[str],
+    ) -> Iterator[tuple[str, str]]:
+        """Yield each tag with its topic. Report placeholders without a value, unless already in `missing`."""
+        specs = declared_tags(device)
+        for tag in tags:
+            values = {**attributes_of(device, specs[tag]), **self._names, "device": device.name, "tag": tag}
+            for name, table in rule.rename.items():
+                if name in values:
+                    values[name] = table.get(values[name], values[name])
+            if absent := [name for name in parts[1::2] if name not in values]:
+                for name in absent:
+                    if name not in missing:
+                        problem = f"{{{name}}}, which device {device.name} does not have"
+                        self._errors.add(
+                            (position, problem, f"attributes: {{{name}: …}} in every matching device")
+                        )
+                    missing.add(name)
+                continue
+            yield tag, "".join(values[part] if index % 2 else part for index, part in enumerate(parts))

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 
+from gateway.config.device_tags import DeviceTags
 from gateway.config.faults import Collector, locate
 from gateway.config.model import PLACEHOLDERS
 from gateway.config.scalars import choice, did_you_mean, format_choices, format_value
 from gateway.config.site import DeviceSpec, TagSpec
 from gateway.config.tree import Node
 from gateway.core.errors import PathPart
-from gateway.core.pattern import ANY, EXCLUDE, Where, glob
+from gateway.core.pattern import EXCLUDE
+from gateway.core.point import Point
+from gateway.core.tag_index import TagIndex
 
 NAMES = ("device", "tag")  # the names that `match` selects by
 GATEWAY_PLACEHOLDERS = ("site", "gateway")
@@ -39,30 +42,49 @@ class Selection:
         self._is_complete = is_whole
         self._errors = faults
         self._values: dict[str, set[str]] = {}
+        self._matched: set[str] = set()  # patterns that are known to match a tag
 
     def matching(
-        self, patterns: Iterable[str], where: Mapping[str, Iterable[str]] | None = None
-    ) -> Iterator[tuple[DeviceSpec, list[str]]]:
+        self, patterns: Iterable[str], where: Mapping[str, Collection[str]] | None = None
+    ) -> Iterator[tuple[DeviceSpec, Sequence[str]]]:
         """Yield each matching device with the names of its tags that the rule selects."""
-        include = [_split(pattern) for pattern in patterns if not pattern.startswith(EXCLUDE)]
-        exclude = [_split(pattern[1:]) for pattern in patterns if pattern.startswith(EXCLUDE)]
-        conditions = Where((where or {}).items())
-        for device in self._devices.values():
-            includes = [tag for name, tag in include if name.fullmatch(device.name)]
-            drops = [tag for name, tag in exclude if name.fullmatch(device.name)]
-            if not drops and not conditions and any(pattern.pattern == ANY for pattern in includes):
-                if device.tags:
-                    yield device, list(device.tags)
-                continue
-            tags = [
-                tag
-                for tag, spec in device.tags.items()
-                if any(pattern.fullmatch(tag) for pattern in includes)
-                and not any(pattern.fullmatch(tag) for pattern in drops)
-                and (not conditions or conditions.matches(attributes_of(device, spec)))
-            ]
-            if tags:
-                yield device, tags
+        for number, columns in self._index.select(patterns, (where or {}).items()):
+            names = self._index.names(number)
+            selected = names if len(columns) == len(names) else [names[column] for column in columns]
+            yield self._device_list[number], selected
+
+    def points(self, pattern: str) -> Iterator[tuple[DeviceSpec, Point]]:
+        """Yield the points that one pattern matches. Points that come from a template have no device name."""
+        for device, tags in self.matching((pattern,)):
+            specs = declared_tags(device)
+            yield from ((device, specs[tag].point) for tag in tags)
+
+    def common_attribute(self, device: DeviceSpec, name: str) -> str | None:
+        """Return the value that all tags of a device have for an attribute, or None if there is none."""
+        return self._index.common_value(self._device_numbers[device.name], name)
+
+    @cached_property
+    def _device_list(self) -> list[DeviceSpec]:
+        return list(self._devices.values())
+
+    @cached_property
+    def _device_numbers(self) -> dict[str, int]:
+        return {device.name: number for number, device in enumerate(self._device_list)}
+
+    @cached_property
+    def _index(self) -> TagIndex[Mapping[str, TagSpec]]:
+        devices = self._device_list
+        return TagIndex(
+            ((device.name, declared_tags(device)) for device in devices),
+            names_of=iter,
+            values_of=_own_values,
+            default_of=lambda number, name: devices[number].attributes.get(name),
+        )
+
+    def _matches_any(self, pattern: str) -> bool:
+        if pattern not in self._matched and self._index.select((pattern,)):
+            self._matched.add(pattern)
+        return pattern in self._matched
 
     def check(self, node: Node, patterns: tuple[str, ...]) -> bool:
         """Validate the `match` patterns, report any errors, and return whether they are usable."""
@@ -74,7 +96,7 @@ class Selection:
                     node, ("match", position), format_value(pattern), "device/tag, such as 'pump-*/speed'"
                 )
                 is_valid = False
-            elif self._is_complete and not any(True for _ in self.matching((pattern.removeprefix(EXCLUDE),))):
+            elif self._is_complete and not self._matches_any(pattern.removeprefix(EXCLUDE)):
                 near = device not in self._devices and "*" not in device
                 hint = did_you_mean(device, self._devices) if near else ""
                 problem = f"{format_value(pattern)}, which no tag matches"
@@ -103,12 +125,12 @@ class Selection:
                 is_valid = False
                 continue
             for position, text in enumerate(texts if self._is_complete else ()):
-                pattern, values = glob(text.removeprefix(EXCLUDE)), self._values_of(name)
-                if not any(pattern.fullmatch(value) for value in values):
+                if not self._index.values(name).find(text.removeprefix(EXCLUDE)):
+                    values = self._values_of(name)
                     problem = f"{format_value(text)}, which no {name} matches"
                     if self._report_unmatched(node, ("where", name, position), problem, choice(text, values)):
                         is_valid = False
-        if where and is_valid and self._is_complete and not any(True for _ in self.matching(patterns, where)):
+        if where and is_valid and self._is_complete and not self._index.select(patterns, where.items()):
             problem, expected = (
                 "conditions that no tag selected by match meets",
                 "conditions that at least one tag meets",
@@ -124,7 +146,8 @@ class Selection:
         matches = False
         for device, tags in self.matching(patterns, where):
             matches = matches or bool(tags)
-            if any(device.tags[tag].point.writable for tag in tags):
+            specs = declared_tags(device)
+            if any(specs[tag].point.writable for tag in tags):
                 return
         if self._is_complete and matches:
             problem = f"{format_patterns(patterns)}, which no writable tag matches"
@@ -142,14 +165,17 @@ class Selection:
                     choice(name, valid_names),
                 )
                 continue
+            values = self._values_of(name)
+            renamed: dict[str, list[str]] = {}  # the existing names, by new name
+            for old in values.intersection(table):
+                renamed.setdefault(table[old], []).append(old)
             for old, new in table.items():
-                values = self._values_of(name)
                 if self._is_complete and old not in values:
                     problem = f"the {name} {format_value(old)}, which does not exist"
                     self._report_unmatched(node, ("rename", name, old), problem, choice(old, values))
                 elif name in NAMES and "/" in new:
                     self._add_error(node, ("rename", name, old), format_value(new), f"a {name} without /")
-                elif name == "device" and (same := _name_collisions(values, table, old)):
+                elif name == "device" and (same := _name_collisions(values, table, renamed, old)):
                     problem = f"{format_value(new)}, which is also the name of {same[0]}"
                     self._add_error(node, ("rename", name, old), problem, "a unique name for each device")
 
@@ -157,15 +183,14 @@ class Selection:
         """Return all values that a placeholder or attribute has in this configuration."""
         if name in self._names:
             return {self._names[name]}
-        if name == "device":
-            return set(self._devices)
         if name not in self._values:
-            self._values[name] = {
-                value
-                for device in self._devices.values()
-                for tag, spec in device.tags.items()
-                if (value := tag if name == "tag" else attributes_of(device, spec).get(name)) is not None
-            }
+            if name == "device":
+                self._values[name] = set(self._devices)
+            elif name == "tag":
+                distinct = {id(tags): tags for tags in map(declared_tags, self._device_list)}
+                self._values[name] = set[str]().union(*distinct.values())
+            else:
+                self._values[name] = set(self._index.values(name).names)
         return self._values[name]
 
     def _report_unmatched(
@@ -178,9 +203,23 @@ class Selection:
         self._errors.add((locate(node, path, node.place), found, expected))
 
 
-def _name_collisions(names: Iterable[str], table: Mapping[str, str], original: str) -> list[str]:
+def _name_collisions(
+    names: Collection[str], table: Mapping[str, str], renamed: Mapping[str, list[str]], original: str
+) -> list[str]:
     """Return the other names that, after renaming, collide with the new name of the given one."""
-    return sorted(name for name in names if name != original and table.get(name, name) == table[original])
+    new = table[original]
+    unchanged = [new] if new in names and new not in table else []
+    return sorted(name for name in (*renamed.get(new, ()), *unchanged) if name != original)
+
+
+def declared_tags(device: DeviceSpec) -> Mapping[str, TagSpec]:
+    """Return a device's tags as declared. The devices of a template share the result."""
+    return device.tags.template_tags.specs if isinstance(device.tags, DeviceTags) else device.tags
+
+
+def _own_values(tags: Mapping[str, TagSpec], attribute: str) -> Iterator[str | None]:
+    for spec in tags.values():
+        yield spec.model.attributes.get(attribute, spec.model.scan if attribute == "scan" else None)
 
 
 def attributes_of(device: DeviceSpec, tag: TagSpec) -> dict[str, str]:
@@ -191,8 +230,3 @@ def attributes_of(device: DeviceSpec, tag: TagSpec) -> dict[str, str]:
 def format_patterns(patterns: Iterable[str]) -> str:
     """Format patterns for an error message."""
     return format_choices(map(format_value, patterns))
-
-
-def _split(pattern: str) -> tuple[re.Pattern[str], re.Pattern[str]]:
-    device, _, tag = pattern.partition("/")
-    return glob(device), glob(tag)

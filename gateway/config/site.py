@@ -5,6 +5,7 @@ and templates merged.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -17,6 +18,7 @@ from gateway.config.journal import JournalSection
 from gateway.config.models import (
     Commands,
     Device,
+    EventServerLink,
     Exposed,
     Exposure,
     HttpCaller,
@@ -188,7 +190,7 @@ class BridgeRule(msgspec.Struct, frozen=True, kw_only=True):
     path: Path_
 
 
-class Site(msgspec.Struct, frozen=True, kw_only=True):
+class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` holds the cached properties
     """A complete, validated configuration. `directory` contains its main file."""
 
     version: str  # digest of what the user wrote: the same after reformatting or reordering of keys
@@ -249,7 +251,22 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
     def devices_of(self, link: str) -> list[DeviceSpec]:
         """Return the devices on a link, with only the tags that its driver reads."""
-        return [device.as_read() for device in self.devices.values() if device.link == link]
+        return [device.as_read() for device in self._devices_by_link.get(link, ())]
+
+    @cached_property
+    def _devices_by_link(self) -> dict[str, list[DeviceSpec]]:
+        by_link: dict[str, list[DeviceSpec]] = {}
+        for device in self.devices.values():
+            by_link.setdefault(device.link, []).append(device)
+        return by_link
+
+    @cached_property
+    def has_spilling_buffer(self) -> bool:
+        """Whether any publish rule or event server has a buffer with `durability: spill`."""
+        models = [link.model for link in self.links.values()]
+        buffers = [rule.model.buffer for rule in self.publish]
+        buffers += [model.buffer for model in models if isinstance(model, EventServerLink)]
+        return any(buffer.durability == "spill" for buffer in buffers)
 
     def exposed_on(self, link: str) -> list[ExposeRule]:
         """Return the `expose` rules of a server link."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.config.faults import Collector, locate
 from gateway.config.scalars import choice, clip, did_you_mean, format_choices, format_value
 from gateway.config.site import UplinkSpec
+from gateway.config.topic_claims import TagTopics, TopicClaims
 from gateway.config.tree import FilePosition, Node
 
 CLOUD_TOPICS: Final = ("$aws/", "$iothub/")
@@ -48,8 +49,8 @@ class Topics:
         """The names of all uplinks."""
         self._placeholders: Final = placeholders
         self._errors: Final = faults
-        self._topics: Final[dict[tuple[str, str], TopicUse]] = {}  # by broker and topic
-        self._brokers: Final[dict[str, str]] = {}  # by uplink
+        self._by_broker: Final[dict[str, TopicClaims[TopicUse]]] = {}
+        self._by_uplink: Final[dict[str, TopicClaims[TopicUse]]] = {}
         self._clashes: Final[set[tuple[FilePosition, FilePosition]]] = set()
         self._rejected_by_broker: Final[set[FilePosition]] = (
             set()
@@ -149,6 +150,32 @@ class Topics:
             return False
         return True
 
+    def claim_for_tags(
+        self,
+        uplink: UplinkSpec,
+        around_tag: Sequence[str],
+        tags: Sequence[str],
+        use_of: Callable[[str], TopicUse],
+    ) -> None:
+        """Claim the topic `tag.join(around_tag)` for each tag.
+
+        If the topic does not contain the tag, it is claimed only for the first.
+        """
+        if len(around_tag) == 1:
+            tags = tags[:1]
+        elif not uplink.model.restricts_topics and self._claims(uplink).claim_all(
+            TagTopics(around_tag, tags, use_of)
+        ):
+            return
+        for tag in tags:
+            self.claim(uplink, tag.join(around_tag), use_of(tag))
+
+    def _claims(self, uplink: UplinkSpec) -> TopicClaims[TopicUse]:
+        if uplink.name not in self._by_uplink:
+            broker = uplink.model.broker() or uplink.name
+            self._by_uplink[uplink.name] = self._by_broker.setdefault(broker, TopicClaims())
+        return self._by_uplink[uplink.name]
+
     def claim(self, uplink: UplinkSpec, topic: str, use: TopicUse) -> None:
         """Record a use of a topic.
 
@@ -161,9 +188,7 @@ class Topics:
             self._rejected_by_broker.add(use.place)
             report = self._errors.add if uplink.model.are_limits_sure else self._errors.warn
             report((use.place, *problem))
-        if uplink.name not in self._brokers:
-            self._brokers[uplink.name] = uplink.model.broker() or uplink.name
-        first = self._topics.setdefault((self._brokers[uplink.name], topic), use)
+        first = self._claims(uplink).claim(topic, use)
         if first == use or (first.place, use.place) in self._clashes:
             return
         self._clashes.add((first.place, use.place))

@@ -206,11 +206,16 @@ class BrokerUplink(Uplink):
             found = f"a password that is sent unencrypted to {self.url}"
             yield Problem(("url",), found, "mqtts://, or a broker on this machine")
 
-    def topic_problem(self, topic: str, purpose: str) -> tuple[str, str] | None:
+    @property
+    def restricts_topics(self) -> bool:
         cloud, limits = self.cloud, self.limits
-        has_shape = cloud is not None and cloud.topics
-        if not has_shape and limits.topic_levels is None and limits.topic_bytes is None:
-            return None  # fast path for most brokers: there may be very many topics
+        has_shape = cloud is not None and bool(cloud.topics)
+        return has_shape or limits.topic_levels is not None or limits.topic_bytes is not None
+
+    def topic_problem(self, topic: str, purpose: str) -> tuple[str, str] | None:
+        if not self.restricts_topics:
+            return None
+        cloud, limits = self.cloud, self.limits
         part = counted_topic_part(topic)
         levels, size_bytes = part.count("/") + 1, len(part.encode())
         if cloud is not None and cloud.topics and not re.fullmatch(cloud.topics, topic):
