@@ -54,6 +54,7 @@ from bench import (
 )
 from bench.features import features
 from bench.formula import Mode
+from bench.history import history
 from bench.report import NEURON, Goal, evaluate_goals, table
 from bench.rig import ROOT, Programs, RigError, build
 from bench.rows import Figures, Plan, ceiling, floor, gateway, measure, naive, raw
@@ -145,6 +146,7 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
         "translation": lambda: translation(folder / "translation", plan),
         "journal": lambda: durable.commits(folder, plan),
         "replay": lambda: durable.replay(folder, plan),
+        "history": lambda: history(folder / "history", plan),
         "start-up": lambda: durable.start_up(programs, folder, plan),
         "storage": lambda: storage.storage(folder / "storage", plan),
         "sites": lambda: attached_sites.attached_sites(folder / "sites", plan),

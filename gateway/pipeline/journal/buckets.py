@@ -178,13 +178,18 @@ class Track:
         """Return the first span's aggregates as if the current value ended at `until_ns`, without changing
         the track.
         """
-        bucket = self._bucket(0, self.summary(0, until_ns))
+        bucket = self._bucket(*self._spans.bounds(0), 0, self.summary(0, until_ns))
         self._carried = None
         return bucket
 
     def bucket(self, index: int) -> Bucket:
         """Return the aggregates of one span. It is fastest in ascending order."""
-        return self._bucket(index, self.summary(index))
+        start_ns, end_ns = self._spans.bounds(index)
+        earlier, later, last = self._earlier.get(index), self._later.get(index), self._outage.last
+        summary = earlier or later
+        if summary is None or (earlier and later) or (last is not None and last.time_ns < end_ns):
+            summary = self.summary(index)  # otherwise there is nothing to combine
+        return self._bucket(start_ns, end_ns, index, summary)
 
     def summary(self, index: int, until_ns: int | None = None) -> Summary:
         """Return the summary of one span. With `until_ns`, the current value counts up to that time."""
@@ -201,8 +206,7 @@ class Track:
             _hold_within(combined, self.held, start_ns, min(end_ns, until_ns))
         return combined
 
-    def _bucket(self, index: int, summary: Summary) -> Bucket:
-        start_ns, end_ns = self._spans.bounds(index)
+    def _bucket(self, start_ns: int, end_ns: int, index: int, summary: Summary) -> Bucket:
         return Bucket(
             point=self.point,
             start_ns=start_ns,

@@ -22,13 +22,14 @@ def expired_until_ns(lanes: Iterable[IndexedSegments], query: HistoryQuery) -> i
 
     A timestamp from a clock that was ahead does not count: it would coarsen all current trends.
     """
-    ends = []
+    ends, is_needed = [], False
     for segments in lanes:
         starts = (index.runs[0].first_ns for _, index in segments if index.has_values and index.runs)
         values_ns = min(starts, default=ANY_TIME[1])
-        expired = (index.bounds() for _, index in segments if not index.has_values)
-        ends += [min(high_ns + 1, values_ns) for low_ns, high_ns in expired if low_ns < query.to_ns]
-    return max((end_ns for end_ns in ends if end_ns > query.from_ns), default=None)
+        for low_ns, high_ns in (index.bounds() for _, index in segments if not index.has_values):
+            ends.append(min(high_ns + 1, values_ns))
+            is_needed |= low_ns < query.to_ns and ends[-1] > query.from_ns
+    return max(ends) if is_needed else None
 
 
 def without_expired_range(segments: IndexedSegments, query: HistoryQuery) -> IndexedSegments:

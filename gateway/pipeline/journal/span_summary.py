@@ -48,13 +48,21 @@ class Elided(NamedTuple):
     area_error: float
 
 
-class Run(NamedTuple):
+class Run:
     """Good values, each of which holds until the time of the next. They are all numbers, or none is."""
 
-    times_ns: Sequence[int]
-    values: Sequence[Any]
-    elided: Mapping[int, Elided]  # by index, plus `offset`
-    offset: int
+    __slots__ = ("areas", "elided", "times_ns", "values")
+
+    def __init__(self, times_ns: list[int], values: list[Any], elided: Mapping[int, Elided]) -> None:
+        """`elided` has the aggregates of the samples that are omitted after an index."""
+        self.times_ns: Final = times_ns
+        self.values: Final = values
+        self.elided: Final = elided
+        self.areas: list[float] | None = None  # from each sample to the next; None if they are not numbers
+        if to_number(values[0]) is not None:
+            self.areas = [*map(mul, values, map(sub, times_ns[1:], times_ns)), 0.0]
+            for index, part in elided.items():
+                self.areas[index] = part.area
 
 
 class Summary:
@@ -122,36 +130,42 @@ class Summary:
 
         The first is in effect at `start_ns`, and is not recorded here. The others are within that time.
         """
-        times, values = run.times_ns[first + 1 : stop], list(run.values[first:stop])
-        duration_ns = end_ns - start_ns
-        if duration_ns:
+        times, values = run.times_ns, run.values[first:stop]
+        if end_ns > start_ns:
             if not self.good_ns:
-                self.held = values[bisect_right(times, start_ns)]
-            self.good_ns += duration_ns
-        omitted = [
-            (index, elided)
-            for index in (range(len(times)) if run.elided else ())
-            if (elided := run.elided.get(run.offset + first + index)) is not None
-        ]
-        if times:
+                self.held = run.values[bisect_right(times, start_ns, first + 1, stop) - 1]
+            self.good_ns += end_ns - start_ns
+        if recorded := stop - first - 1:
             if not self.count:
                 self.first = values[1]
             self.last = values[-1]
-            self.count += len(times) + sum([elided.omitted for _, elided in omitted])
-        if to_number(values[0]) is None:
+            self.count += recorded
+        elided = run.elided and [run.elided[at] for at in range(first, stop - 1) if at in run.elided]
+        if elided:
+            self.count += sum([part.omitted for part in elided])
+        if run.areas is None:
             return
-        self.number_ns += duration_ns
-        terms = list(map(mul, values, map(sub, [*times, end_ns], [start_ns, *times])))
-        if not duration_ns or (times and times[0] == start_ns):
-            del values[0]  # it was replaced at the start
-        for index, elided in omitted:
-            terms[index] = elided.area
-            terms.append(elided.area_error)
-            values += (elided.minimum, elided.maximum)
-        self._add_area(*exact_sum(terms))
-        if values:
-            self._extend(to_number(min(values)))
-            self._extend(to_number(max(values)))
+        self.number_ns += end_ns - start_ns
+        if recorded:
+            terms = run.areas[first:stop]
+            if times[first] != start_ns:
+                terms[0] = values[0] * (times[first + 1] - start_ns)
+            terms[-1] = values[-1] * (end_ns - times[stop - 1])
+            if times[first + 1] == start_ns:
+                del values[0]  # it was replaced at the start
+            for part in elided or ():
+                terms.append(part.area_error)
+                values += (part.minimum, part.maximum)
+            self._add_area(*exact_sum(terms))
+        elif end_ns > start_ns:
+            self._add_area(float(values[0] * (end_ns - start_ns)), 0.0)
+        else:
+            return
+        low, high = min(values) * 1, max(values) * 1  # off and on become 0 and 1
+        if self.minimum is None or low < self.minimum:
+            self.minimum = low
+        if self.maximum is None or high > self.maximum:
+            self.maximum = high
 
     def add_late(self, first: Sample, elided: Elided) -> None:
         """Count the late events that follow `first`. They have no duration."""

@@ -35,6 +35,8 @@ _KEYS: Final = ("tag", "from", "to", "every", "with", "limit", "after", "offset"
 _FROM_DEFAULT: Final = "-1h"
 _TICK_NS: Final = 1_000_000  # times are rounded to this, so that those in a response can be reused in a query
 
+_span_time: Final = functools.lru_cache(maxsize=4)(rfc3339)  # consecutive rows have the same span
+
 
 class ValueRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="value"):
     """One recorded value. `value` is null where the quality is bad."""
@@ -245,10 +247,11 @@ def _function_results(functions: Sequence[FunctionCall], row: Bucket) -> dict[st
 def _quality(functions: Sequence[FunctionCall], row: Bucket) -> str:
     if not (row.good_ns or row.count):
         return describe(BAD)
-    doubts = (
-        is_doubtful(FUNCTIONS[call.name], state) for call, state in zip(functions, row.states, strict=False)
-    )
-    return describe(UNCERTAIN | PARTIAL if row.good < 1 or row.has_nan or any(doubts) else GOOD)
+    is_partial = row.good < 1 or row.has_nan
+    if functions and not is_partial:
+        states = zip(functions, row.states, strict=False)
+        is_partial = any(is_doubtful(FUNCTIONS[call.name], state) for call, state in states)
+    return describe(UNCERTAIN | PARTIAL if is_partial else GOOD)
 
 
 def _parse_parameter(key: str, parse: Callable[[str], int], text: str) -> int:
@@ -277,8 +280,8 @@ def _row(row: Sample | Gap | Bucket, functions: Sequence[FunctionCall]) -> Row:
     if isinstance(row, Bucket):
         return SpanRow(
             name=row.point.name,
-            from_=rfc3339(row.start_ns),
-            to=rfc3339(row.end_ns),
+            from_=_span_time(row.start_ns),
+            to=_span_time(row.end_ns),
             unit=row.point.unit,
             count=row.count,
             not_good=row.not_good,

@@ -435,6 +435,8 @@ def point_view(
 
 def to_json_value(value: Value) -> PlainValue:
     """Convert a value for JSON, recursively: bytes become hexadecimal digits and non-finite numbers None."""
+    if type(value) is float:  # the most common case
+        return value if math.isfinite(value) else None  # JSON has no infinity or NaN
     if isinstance(value, list):
         return [to_json_value(part) for part in value]
     if isinstance(value, dict):
@@ -442,5 +444,5 @@ def to_json_value(value: Value) -> PlainValue:
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, float) and not math.isfinite(value):
-        return None  # JSON cannot represent it
+        return None
     return value

@@ -78,7 +78,7 @@ def compact(filesystem: FileSystem, task: CompactionTask, is_cancelled: Callable
             _new_segment(task, sources),
             lane=task.lane,
             created_ns=task.created_ns,
-            keeps_values=task.stage is not Stage.AGGREGATES,
+            stage=task.stage,
         )
         if task.stage is Stage.TRANSPOSED:
             transposition = Transposition(

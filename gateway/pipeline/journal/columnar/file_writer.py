@@ -18,7 +18,7 @@ from gateway.pipeline.journal.columnar.file_format import Directory, Extent, Lay
 from gateway.pipeline.journal.columnar.runs import find_breaks, outline_of
 from gateway.pipeline.journal.columnar.slab import Slab
 from gateway.pipeline.journal.columnar.slab_codec import pack_column, pack_header
-from gateway.pipeline.journal.segment_index import NO_TIME, Span
+from gateway.pipeline.journal.segment_index import NO_TIME, Span, Stage
 
 BLOCK_BYTES: Final = 16 << 10  # a query decompresses about this much to get one column
 OUTLINE_SHARE_MAX: Final = 0.125  # an outline with a larger share of the samples is not worth its space
@@ -38,16 +38,15 @@ def layout_digest(content: bytes) -> bytes:
 class ColumnarWriter:
     """Appends to a new file. Methods block and raise `OSError`."""
 
-    def __init__(
-        self, file: File, segment: Segment, *, lane: int, created_ns: int, keeps_values: bool
-    ) -> None:
-        """Without `keeps_values`, only the hourly aggregates of each slab are written."""
+    def __init__(self, file: File, segment: Segment, *, lane: int, created_ns: int, stage: Stage) -> None:
+        """`stage` decides whether values, their hourly aggregates or both are written."""
         self.count = 0  # samples written
         self.gaps: list[StoredGap] = []
         self.times: Span = NO_TIME  # lowest and highest timestamp written
         self._file = file
         self._segment = segment
-        self._keeps_values = keeps_values
+        self._keeps_values = stage is not Stage.AGGREGATES
+        self._has_outlines = stage is not Stage.TRANSPOSED  # that file is soon rewritten
         self._compress = zstandard.ZstdCompressor(level=_LEVEL, write_checksum=False).compress
         self._layouts: dict[bytes, tuple[tuple[str, ...], Extent, list[SlabEntry]]] = {}
         self._buffer = bytearray(encode_header(segment, lane=lane, created_ns=created_ns))
@@ -70,15 +69,15 @@ class ColumnarWriter:
             return
         self.count += count
         find_breaks(slab)
-        outline = outline_of(slab) if may_elide else None
+        outline = outline_of(slab) if may_elide and self._has_outlines else None
         if outline is not None and self._keeps_values and outline.count > count * OUTLINE_SHARE_MAX:
             outline = None
-        bounds = [bound(times) for times in map(slab.times_ns, slab.columns.values()) for bound in (min, max)]
+        low_ns, high_ns = slab.bounds_ns()
         entry = SlabEntry(
             first=slab.records.position(0),
             last=slab.records.position(-1),
-            low_ns=min(bounds),
-            high_ns=max(bounds),
+            low_ns=low_ns,
+            high_ns=high_ns,
             count=count,
             columns=len(slab.columns),
             is_undated=slab.is_undated and self._keeps_values,

@@ -41,7 +41,7 @@ def pack_integers(numbers: Sequence[int]) -> PackedIntegers:
         return Deltas(first, 1, wide)
     if low == high:
         return Deltas(first, low, b"")
-    step = min(math.gcd(*differences), 1 << 62)
+    step = math.gcd(*differences)
     if step > 1:
         differences = list(map(floordiv, differences, repeat(step)))
     return Deltas(
@@ -72,7 +72,7 @@ def split_planes(numbers: array[int] | array[float]) -> bytes:
     The higher bytes hardly vary, so they compress well when they are adjacent.
     """
     data, width = numbers.tobytes(), numbers.itemsize
-    return b"".join([data[at::width] for at in _byte_order(width)])
+    return data if width == 1 else b"".join([data[at::width] for at in _byte_order(width)])
 
 
 def join_planes(numbers: array[_Number], planes: bytes) -> array[_Number]:
@@ -94,4 +94,4 @@ def _byte_order(width: int) -> range:
 
 def _width(low: int, high: int) -> int:
     bits = max(high, ~low).bit_length() + 1
-    return next((width for width in _TYPE_CODES if bits <= 8 * width), _WIDE)
+    return 1 if bits <= 8 else 1 << ((bits - 1).bit_length() - 3)

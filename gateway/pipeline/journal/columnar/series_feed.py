@@ -40,7 +40,8 @@ def feed_series(series: Series, distinct: DuplicateFilter, track_for: Callable[[
             (last,) = slab.samples(number, point, (stop - 1,))
             distinct.is_new(last)
             run_times = times[index - series.start : stop - series.start]
-            track.add_run(Run(run_times, column.values[index:stop], column.elided, index), last)
+            elided = {at - index: part for at, part in column.elided.items() if index <= at < stop}
+            track.add_run(Run(run_times, column.values[index:stop], elided), last)
             break
 
 

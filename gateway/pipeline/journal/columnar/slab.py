@@ -154,6 +154,15 @@ class Slab:
         pairs = zip(received, column.details[start:stop], strict=True)
         return [time_ns if details.source_ns is None else details.source_ns for time_ns, details in pairs]
 
+    def bounds_ns(self) -> tuple[int, int]:
+        """Return a lower and an upper bound for the timestamps of all samples."""
+        columns = self.columns.values()
+        if all(column.details[0].source_ns is None and column.is_uniform() for column in columns):
+            times = self.records.received_ns
+        else:
+            times = [bound(of_column) for of_column in map(self.times_ns, columns) for bound in (min, max)]
+        return min(times), max(times)
+
     def samples(self, number: int, point: Point, indexes: Iterable[int]) -> list[Sample]:
         """Return some samples of a column."""
         column = self.columns[number]

@@ -25,7 +25,8 @@ from gateway.pipeline.journal.columnar.integers import (
 
 _DECIMALS_MAX: Final = 9
 _SCALED_MAX: Final = 1e15  # below this, a float holds every integer exactly
-_TRIAL_VALUES: Final = 12  # an encoding is tried on this many values before it is tried on all
+_TRIAL_VALUES: Final = 8  # a number of decimals is tried on this many values before it is tried on all
+_TOLERANCE: Final = 0.001
 
 
 class Encoding(enum.IntEnum):
@@ -88,25 +89,25 @@ def _pack_uniform(values: Sequence[Any], kind: type) -> PackedValues:
 
 def _pack_floats(values: Sequence[float]) -> PackedValues:
     trial = values[:: max(1, len(values) // _TRIAL_VALUES)]
+    doubles = array("d", values)
+    bits = doubles.tobytes()
     if math.isfinite(sum(values)):
         largest = max(map(abs, values))
         for decimals in range(_DECIMALS_MAX + 1):
             if largest * 10**decimals >= _SCALED_MAX:
                 break
-            for encoding in (Encoding.DECIMAL, Encoding.SCALED)[: 2 if decimals else 1]:
-                if _scale(trial, encoding, decimals) and (numbers := _scale(values, encoding, decimals)):
+            factor = 10.0**decimals
+            if any(abs(round(value * factor) - value * factor) > _TOLERANCE for value in trial):
+                continue
+            numbers = list(map(float.__round__, map(mul, values, repeat(factor))))
+            for encoding in (Encoding.DECIMAL, Encoding.SCALED):
+                # Compare the bits, because -0.0 has no integer.
+                if array("d", _unscale(numbers, encoding, decimals)).tobytes() == bits:
                     return PackedValues(encoding, pack_integers(numbers), decimals)
-    doubles, singles = array("d", values), array("f", values)
-    if array("d", singles).tobytes() == doubles.tobytes():
+    singles = array("f", values)
+    if array("d", singles).tobytes() == bits:
         return PackedValues(Encoding.FLOAT32, split_planes(singles))
     return PackedValues(Encoding.FLOAT64, split_planes(doubles))
-
-
-def _scale(values: Sequence[float], encoding: Encoding, decimals: int) -> list[int] | None:
-    """Return the integers that decode to exactly these floats, or None. -0.0 has none."""
-    numbers = list(map(float.__round__, map(mul, values, repeat(10.0**decimals))))
-    decoded = array("d", _unscale(numbers, encoding, decimals))
-    return numbers if decoded.tobytes() == array("d", values).tobytes() else None
 
 
 def _unscale(numbers: Sequence[int], encoding: Encoding, decimals: int) -> list[float]:

@@ -23,7 +23,7 @@ from tests.pipeline.journal.columnar.compacting import (
     record_plant,
 )
 
-SEEDS = [*range(8), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(8, 60))]
+SEEDS = [*range(5), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(5, 60))]
 
 
 @pytest.fixture(autouse=True)

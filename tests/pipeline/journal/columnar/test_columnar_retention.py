@@ -1,0 +1,170 @@
+"""What is kept for how long, and what a query reads."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from gateway.core.time_functions import FunctionCall
+from gateway.pipeline.journal.columnar import file_reader, transposition
+from gateway.pipeline.journal.columnar.slab import Slab
+from gateway.pipeline.journal.historian import HistoryError
+from gateway.pipeline.journal.segment_index import Stage
+from tests.pipeline.journal.columnar.compacting import (
+    HOUR_NS,
+    LIMITS,
+    PUMP,
+    SECOND_NS,
+    START_NS,
+    Site,
+    layout,
+)
+from tests.pipeline.journal.support import DAY_NS, N
+
+MINUTE_NS = 60 * SECOND_NS
+LONG = msgspec.structs.replace(LIMITS, keep_ns=2 * DAY_NS, aggregates_keep_ns=10 * DAY_NS)
+
+
+def ramp(site, hours, blocks=(PUMP,)):
+    """Record the minute of the hour, each minute, in a segment for each hour."""
+    for _ in range(hours):
+        for minute in range(60):
+            for block in blocks:
+                site.put(block, [float(minute)] * len(block))
+            site.wait(MINUTE_NS)
+        site.seal()
+
+
+def run_for(site, by_ns):
+    site.wait(by_ns)
+    site.journal.maintain()
+    site.compact()
+    site.journal.compactor._due_ns = 0
+    site.journal.maintain()
+
+
+def expired_site():
+    site = Site(limits=LONG)
+    ramp(site, 7)
+    run_for(site, 3 * DAY_NS)
+    return site
+
+
+def level(_device, tag):
+    return tag == "level"
+
+
+def test_aggregates_outlive_the_values_and_then_expire():
+    site = expired_site()
+    query = {"from_ns": START_NS, "to_ns": START_NS + 6 * HOUR_NS, "wanted": level, "may_widen_spans": True}
+    assert site.rows(**query) == []
+    rows = site.rows(**query, every_ns=2 * HOUR_NS)
+    assert [(row.count, row.minimum, row.maximum, row.mean, row.good) for row in rows] == [
+        (120, 0, 59, 29.5, 1)
+    ] * 3
+    stats = site.journal.stats().history
+    assert (stats.compacted_bytes, stats.keep_ns) == (0, LONG.keep_ns)
+    assert 0 < stats.aggregates_bytes == stats.kept_bytes
+    assert stats.values_from_ns == START_NS + 7 * HOUR_NS - MINUTE_NS
+    run_for(site, 8 * DAY_NS)
+    assert site.rows(**query, every_ns=2 * HOUR_NS) == []
+
+
+def test_spans_are_widened_to_hours_where_only_aggregates_are_kept():
+    query = {"from_ns": START_NS + 70 * MINUTE_NS, "to_ns": START_NS + 200 * MINUTE_NS, "every_ns": MINUTE_NS}
+    pages = list(expired_site().pages(**query, wanted=level, may_widen_spans=True, limit=2))
+    spans = [
+        (row.start_ns - START_NS, row.end_ns - START_NS, row.count) for page in pages for row in page.rows
+    ]
+    assert spans == [(hour * HOUR_NS, (hour + 1) * HOUR_NS, 60) for hour in (1, 2, 3)]
+    assert pages[0].widened.every_ns == HOUR_NS
+
+
+def test_windows_never_get_widened_spans():
+    assert expired_site().rows(from_ns=START_NS, to_ns=START_NS + HOUR_NS, every_ns=MINUTE_NS) == []
+
+
+def test_functions_are_rejected_where_only_aggregates_are_kept():
+    query = {"from_ns": START_NS, "to_ns": START_NS + HOUR_NS, "every_ns": HOUR_NS, "may_widen_spans": True}
+    with pytest.raises(
+        HistoryError, match=r"with: found delta, .* before 2023-11-15T05:59:00\.000Z only hourly"
+    ):
+        expired_site().rows(**query, functions=(FunctionCall.parse("delta"),))
+
+
+def test_expired_timestamp_from_the_future_does_not_coarsen_current_trends():
+    site = Site(limits=LONG)
+    site.put(PUMP, [1.0] * 5, source_time_ns=START_NS + 1000 * DAY_NS)
+    site.seal()
+    run_for(site, 3 * DAY_NS)
+    from_ns = site.clock.wall_ns()
+    ramp(site, 1)
+    rows = site.rows(
+        from_ns=from_ns, to_ns=from_ns + HOUR_NS, every_ns=MINUTE_NS, wanted=level, may_widen_spans=True
+    )
+    assert [row.mean for row in rows] == list(range(60))
+
+
+def test_unchanged_tag_keeps_its_value_from_the_aggregates():
+    site = expired_site()
+    to_ns = site.clock.wall_ns()
+    rows = site.rows(
+        from_ns=to_ns - MINUTE_NS, to_ns=to_ns, every_ns=MINUTE_NS, wanted=level, may_widen_spans=True
+    )
+    assert [(row.mean, row.good) for row in rows] == [(59, 1)]
+
+
+def test_values_give_way_to_aggregates_when_the_journal_is_full():
+    site = Site(limits=LONG)
+    ramp(site, 8)
+    site.compact()
+    size = sum(segment.size for segment in site.journal.segments(N))
+    site.journal.compactor.limits = msgspec.structs.replace(LONG, max_bytes=size)
+    site.compact(1)
+    assert site.stages()[0] is Stage.AGGREGATES
+
+
+def test_query_reads_only_its_own_tags(monkeypatch):
+    reads, real = [], file_reader.ColumnarReader.read
+    monkeypatch.setattr(
+        file_reader.ColumnarReader, "read", lambda self, at: reads.append(at) or real(self, at)
+    )
+    counts = []
+    for devices in (1, 6):
+        site = Site(settings=msgspec.structs.replace(Site().settings, segment_bytes=1 << 20))
+        ramp(site, 2, [layout(f"d{number}") for number in range(devices)])
+        site.compact()
+        reads.clear()
+        selection = {
+            "wanted": lambda device, _: device == "d0",
+            "wanted_device": lambda device: device == "d0",
+        }
+        assert len(site.rows(from_ns=START_NS, to_ns=START_NS + 2 * HOUR_NS, **selection)) == 600
+        counts.append(len(reads))
+    assert counts[0] == counts[1]
+
+
+def test_hourly_spans_use_the_aggregates_and_not_the_values(monkeypatch):
+    site = Site(limits=msgspec.structs.replace(LIMITS, keep_ns=4 * DAY_NS))
+    ramp(site, 7)
+    site.compact()
+    decoded, real = [], file_reader.unpack_column
+    monkeypatch.setattr(
+        file_reader, "unpack_column", lambda stored: decoded.append(stored.count) or real(stored)
+    )
+    for every_ns, expected in ((HOUR_NS, 12), (HOUR_NS // 2, 360)):
+        decoded.clear()
+        site.rows(from_ns=START_NS, to_ns=START_NS + 6 * HOUR_NS, every_ns=every_ns, wanted=level)
+        assert decoded[0] == expected
+
+
+def test_transposition_holds_a_bounded_number_of_samples(monkeypatch):
+    monkeypatch.setattr(transposition, "MEMORY_BYTES_MAX", 10_000)
+    sizes, real = [], Slab.add_batch
+    monkeypatch.setattr(
+        Slab, "add_batch", lambda self, *batch: (real(self, *batch), sizes.append(self.count))
+    )
+    site = Site()
+    ramp(site, 1)
+    site.compact()
+    assert 0 < max(sizes) < 100
