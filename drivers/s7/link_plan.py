@@ -8,9 +8,10 @@ from typing import Final, NamedTuple
 from drivers.s7.blocks import plan_blocks
 from drivers.s7.models import S7Tag
 from drivers.s7.variable import Variable
-from gateway.client.layouts import layouts_by_scan
+from gateway.client.layouts import scan_layouts
 from gateway.client.link_keys import limits_of
-from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
+from gateway.config.device_tags import per_template
+from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.tag import Write
 from gateway.core.errors import Problem
 from gateway.core.limit import Limit
@@ -28,6 +29,12 @@ class Target(NamedTuple):
     column: int
 
 
+def _variables(specs: Mapping[str, TagSpec]) -> dict[str, tuple[Variable, Write | None]]:
+    """Return the variable and the write settings of each tag."""
+    models = {name: spec.model for name, spec in specs.items()}
+    return {name: (tag.variable(), tag.write) for name, tag in models.items() if isinstance(tag, S7Tag)}
+
+
 class LinkPlan:
     """The variables of one link. All of the link's devices are parts of the same controller."""
 
@@ -40,14 +47,14 @@ class LinkPlan:
         self.limits: Final[dict[Layout, dict[int, Limit]]] = {}
         self.targets: Final[dict[tuple[str, str], Target]] = {}
         for device in devices:
-            for layout, tags in layouts_by_scan(device):
-                models = [tag.model for tag in tags if isinstance(tag.model, S7Tag)]
-                self.variables[layout] = [model.variable() for model in models]
+            variables = per_template(device.tags, _variables)
+            for layout in scan_layouts(device):
+                self.variables[layout] = [variables[tag][0] for tag in layout.index]
                 self.limits[layout] = limits_of(device, layout)
-                for column, model in enumerate(models):
-                    if model.write is not None:
-                        target = Target(model.variable(), model.write, layout, column)
-                        self.targets[device.name, layout.points[column].tag] = target
+                for tag, column in layout.index.items():
+                    variable, write = variables[tag]
+                    if write is not None:
+                        self.targets[device.name, tag] = Target(variable, write, layout, column)
         self.layouts: Final = tuple(self.variables)
         self.periods_ns: Final = {layout: scans[layout.scan].every_ns for layout in self.layouts}
 

@@ -24,11 +24,6 @@ def scan_layouts(device: DeviceSpec, *, key: Callable[[TagSpec], Any] | None = N
     return [_layout(device, scan, shared) for scan, shared in classes.items()]
 
 
-def device_layout(device: DeviceSpec, *, key: Callable[[TagSpec], Any] | None = None) -> Layout:
-    """Return a new layout with all tags of a device and no scan class; see `scan_layouts`."""
-    return _layout(device, "", per_template(device.tags, _all_points, key))
-
-
 def _points_by_scan(
     specs: Mapping[str, TagSpec], key: Callable[[TagSpec], Any] | None
 ) -> dict[str, SharedPoints]:
@@ -36,10 +31,6 @@ def _points_by_scan(
     for tag in specs.values():
         by_scan.setdefault(tag.model.scan, []).append(tag)
     return {scan: _shared_points(tags, key, specs) for scan, tags in by_scan.items()}
-
-
-def _all_points(specs: Mapping[str, TagSpec], key: Callable[[TagSpec], Any] | None) -> SharedPoints:
-    return _shared_points(specs.values(), key, specs)
 
 
 def _shared_points(

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import ssl
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Protocol
 
 from gateway.aio.backoff import Backoff
 from gateway.aio.tls import TlsFileError, TlsFiles, client_context, server_context
 from gateway.config.certificate_keys import CertificateKeys
+from gateway.config.device_tags import per_template
 from gateway.config.reconnect import Reconnect
-from gateway.config.site import DeviceSpec, LinkSpec
+from gateway.config.site import DeviceSpec, LinkSpec, TagSpec
 from gateway.core.errors import Problem
 from gateway.core.limit import OUT_OF_RANGE_QUALITIES, Limit
 from gateway.core.point import Layout
@@ -59,12 +61,17 @@ def limits_of(device: DeviceSpec, layout: Layout) -> dict[int, Limit]:
 
     Calculated tags are omitted; they are checked after their expression.
     """
-    limits: dict[int, Limit] = {}
-    for column, point in enumerate(layout.points):
-        tag = device.tags[point.tag].model
+    limits = per_template(device.tags, _limits_by_tag)
+    return {column: limits[tag] for tag, column in layout.index.items() if tag in limits}
+
+
+def _limits_by_tag(specs: Mapping[str, TagSpec]) -> dict[str, Limit]:
+    limits: dict[str, Limit] = {}
+    for name, spec in specs.items():
+        tag = spec.model
         if tag.range is not None and not tag.is_calculated:
             beyond = tag.out_of_range
-            limits[column] = Limit(
+            limits[name] = Limit(
                 *tag.range, OUT_OF_RANGE_QUALITIES[beyond.below], OUT_OF_RANGE_QUALITIES[beyond.above]
             )
     return limits

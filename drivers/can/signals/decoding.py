@@ -8,6 +8,7 @@ values, quality = decode(data)  # in the order of the names; quality 0 if all ar
 
 from __future__ import annotations
 
+import functools
 import struct
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias
@@ -73,8 +74,25 @@ def compile_decoder(
 
 
 def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence[ValueType]) -> Decoder:
-    """Return a decoder that assumes all these signals are in the frame and ignores the multiplexers."""
-    ends = [_end(message, signal) for signal in signals]
+    """Return a decoder that assumes all these signals are in the frame and ignores the multiplexers.
+
+    Equal messages, such as those of several devices of one type, share a decoder.
+    """
+    ends = tuple([_end(message, signal) for signal in signals])
+    scaling = repr([(signal.scale, signal.offset) for signal in signals])
+    return _compile(tuple(signals), tuple(kinds), ends, scaling, is_j1939=message.is_j1939, pgn=message.pgn)
+
+
+@functools.lru_cache(maxsize=1024)
+def _compile(
+    signals: tuple[Signal, ...],
+    kinds: tuple[ValueType, ...],
+    ends: tuple[int, ...],
+    _scaling: str,  # part of the cache key: signals with scale 1 and 1.0 are equal, but decode differently
+    *,
+    is_j1939: bool,
+    pgn: int,
+) -> Decoder:
     size = max([*ends, 1])
     calls = unpackings(signals, size)
     unpacked = {number for call in calls for number in call.signals}
@@ -83,7 +101,7 @@ def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence
             number,
             signal,
             size,
-            reserved_ranges(signal, is_j1939=message.is_j1939, kind=kind, pgn=message.pgn),
+            reserved_ranges(signal, is_j1939=is_j1939, kind=kind, pgn=pgn),
             kind,
             given=f"r{number}" if number in unpacked else "",
         )

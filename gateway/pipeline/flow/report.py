@@ -6,20 +6,18 @@ import enum
 import functools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import compress
-from operator import attrgetter, eq, itemgetter, ne
+from operator import eq, itemgetter, ne
 from typing import Any, Final
 
 import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.errors import LocalProtocolError
-from gateway.core.point import Layout, Value
+from gateway.core.point import DevicePoints, Layout, SharedPoints, Value
 from gateway.core.quality import Quality
 
 _NEVER_NS: Final = 1 << 63
 _TOGETHER_SHARE: Final = 20  # heartbeats due within 1/20 of their period go out together
-_DEADBAND: Final = attrgetter("deadband")
-_DEADBAND_PERCENT: Final = attrgetter("deadband_percent")
 
 
 class ReportOn(enum.Enum):
@@ -443,11 +441,16 @@ def _indexes(columns: range | tuple[int, ...]) -> Mapping[int, int]:
 
 def _deadbands(layout: Layout, columns: Sequence[int]) -> list[float] | None:
     """Return the deadbands of the columns, or None if none has one."""
-    points = layout.declared_points
-    if not any(map(_DEADBAND, points)) and not any(map(_DEADBAND_PERCENT, points)):
+    points = layout.points
+    if isinstance(points, DevicePoints) and not _has_deadband(points.shared):
         return None
     bands = [deadband_of(layout, column) for column in columns]
     return bands if any(bands) else None
+
+
+@functools.lru_cache(maxsize=256)
+def _has_deadband(shared: SharedPoints) -> bool:
+    return any(point.deadband or point.deadband_percent for point in shared.points)
 
 
 def deadband_of(layout: Layout, column: int) -> float:

@@ -7,6 +7,7 @@ segment. A lost definition can therefore never be mistaken for another one.
 from __future__ import annotations
 
 import enum
+import functools
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from hashlib import sha256
@@ -16,7 +17,7 @@ from zlib import crc32
 import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind, Times
-from gateway.core.point import Layout, Point, TemplatePoints, Value, ValueType
+from gateway.core.point import DevicePoints, Layout, Point, SharedPoints, TemplatePoints, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.disk.record import Entry, Position
 from gateway.pipeline.journal.boots import Boot
@@ -361,8 +362,27 @@ def _rows(column: Any, rows: list[int]) -> Any:
 def layout_content(layout: Layout) -> bytes:
     """Return a canonical encoding of a layout, which is equal only for equivalent layouts."""
     attributes = tuple(sorted(layout.attributes.items()))
+    if isinstance(layout.points, DevicePoints):
+        encoded = _encode(layout.points.device).join(_around_device_names(layout.points.shared))
+        return _encode((layout.device, layout.scan, attributes, msgspec.Raw(encoded)))
     points = tuple(map(_StoredPoint.from_point, layout.points))
     return _encode(_StoredLayout(layout.device, layout.scan, attributes, points))
+
+
+@functools.lru_cache(maxsize=64)
+def _around_device_names(shared: SharedPoints) -> list[bytes]:
+    """Return the encoded array of a template's points, split where a device's name belongs."""
+    key, count = _encode("device"), len(shared.points)
+    pieces = [_encode([None] * count).removesuffix(_encode(None) * count)]  # the array's header
+    for point in shared.points:
+        encoded = _encode(_StoredPoint.from_point(point))
+        if point.device:
+            pieces[-1] += encoded
+        else:
+            before, _, after = encoded.partition(key + _encode(""))  # `device` is the first field
+            pieces[-1] += before + key
+            pieces.append(after)
+    return pieces
 
 
 def layout_devices(content: bytes) -> tuple[str, ...]:
@@ -487,10 +507,12 @@ class Layouts:
                 del self._contents[layout]
         self._used = used
 
-    def register(self, layout: Layout) -> bytes:
-        """Register the object to return for stored layouts with the same content, and return that content."""
-        self._register_content(layout)
-        return layout_content(layout)
+    def register(self, layout: Layout) -> tuple[bytes, bytes]:
+        """Register the object to return for stored layouts with the same content.
+
+        Return that content and its SHA-256 digest.
+        """
+        return layout_content(layout), self._register_content(layout).key
 
     def _register_content(self, layout: Layout) -> _Content:
         content = self._contents.get(layout)

@@ -4,8 +4,6 @@ self-contained.
 
 from __future__ import annotations
 
-from hashlib import sha256
-
 from gateway.core.errors import ConfigError, InvariantError
 from gateway.core.point import Layout
 from gateway.disk.log import Log
@@ -51,9 +49,8 @@ class Definitions:
 
     def layout(self, layout: Layout) -> bytes:
         """Write the definition of a layout, and return its ID."""
-        content = self._layouts.register(layout)
+        content, digest = self._layouts.register(layout)
         layout_id, body = codec.encode_definition(content, self.config_version)
-        digest = sha256(content).digest()
         if self._layout_users.setdefault(layout_id, digest) != digest:
             raise InvariantError(
                 f"{layout!r}: its definition has the same checksum as another layout; rename its scan class"

@@ -150,3 +150,11 @@ def test_frame_ending_before_multiplexer_has_no_multiplexed_signals():
     result = decode_signals(multiplexed_message(), bytes.fromhex("05060700000000"))
     assert result["Always"] == (0, 0)
     assert {result[name][1] for name in ("A", "B", "C", "Below", "Top")} == {TOO_SHORT}
+
+
+def test_equal_messages_share_a_decoder_unless_they_decode_differently():
+    def decoder(scale):
+        return compile_decoder(message(signal("Speed", 0, 64, scale=scale)), ["Speed"], [ValueType.FLOAT])
+
+    assert decoder(3) is decoder(3)
+    assert decoder(3) is not decoder(3.0)
