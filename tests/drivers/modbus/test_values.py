@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from pymodbus.client import ModbusTcpClient
 
 from drivers.modbus.cell import NOT_A_VALUE, UNCERTAIN_OUT_OF_RANGE
-from drivers.modbus.decode import BlockKey, Decoder, compile_block
+from drivers.modbus.decode import compile_block
 from drivers.modbus.encode import encode, wire_mask
 from drivers.modbus.field import ABCD, ORDERS, Charset, DataType, Endian, Field, Order
 from drivers.modbus.scale import Scale
@@ -420,15 +420,6 @@ def test_types_of_engineering_values() -> None:
     assert Field(type=DataType.BOOL, start=0).value_type is ValueType.BOOL
     assert Field(type=DataType.STRING, start=0).value_type is ValueType.STRING
     assert Field(type=DataType.FLOAT32, start=0, scale=Scale.from_factor(10)).value_type is ValueType.FLOAT
-
-
-def test_equal_blocks_share_a_decoder() -> None:
-    cache: dict[BlockKey, Decoder] = {}
-    first, second = [INT16], [Field(type=DataType.INT16, start=0)]
-    decode = compile_block(first, table=HOLDING, start=0, count=1, cache=cache)
-    assert compile_block(second, table=HOLDING, start=0, count=1, cache=cache) is decode
-    assert compile_block([SCALED], table=HOLDING, start=0, count=1, cache=cache) is not decode
-    assert compile_block(first, table=Table.INPUT_REGISTERS, start=0, count=1, cache=cache) is not decode
 
 
 def test_word_order_is_ignored_for_a_single_register() -> None:

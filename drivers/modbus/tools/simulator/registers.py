@@ -6,7 +6,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from drivers.modbus.decode import BlockKey, Decoder, compile_block
+from drivers.modbus.decode import Decoder, compile_block
 from drivers.modbus.encode import wire_mask
 from drivers.modbus.field import Field
 from drivers.modbus.pack import Pack, compile_pack
@@ -89,7 +89,7 @@ class Registers:
         all_items, spans = list(items), list(filled)
         self.items: Final = {item.point.name: item for item in all_items}
         self._second: Final = second
-        self._decoders: Final[dict[BlockKey, Decoder]] = {}
+        self._decoders: Final[dict[str, Decoder]] = {}  # by item name
         self._tables: Final = {
             table: _TableStorage(
                 table,
@@ -130,10 +130,11 @@ class Registers:
         count = item.end - item.start
         data = self.read(item.table, item.start, count)
         assert isinstance(data, bytes)  # an item's own registers always exist
-        decode = compile_block(
-            [item.field], table=item.table, start=item.start, count=count, cache=self._decoders
-        )
-        return decode(data)[0][0]
+        if name not in self._decoders:
+            self._decoders[name] = compile_block(
+                [item.field], table=item.table, start=item.start, count=count
+            )
+        return self._decoders[name](data)[0][0]
 
     def hold(self, name: str, value: Value) -> None:
         """Fix an item at `value`. Raises ValueError if it does not fit, and KeyError for an unknown name."""
