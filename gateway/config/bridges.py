@@ -17,11 +17,12 @@ from gateway.config.links import Links
 from gateway.config.model import Model, defaults
 from gateway.config.publish import Report
 from gateway.config.scalars import choice, did_you_mean, format_value
+from gateway.config.selection import Selection
 from gateway.config.site import BridgedPoint, BridgeRule, DeviceSpec, ExposeRule
 from gateway.config.tree import Mapping, Node, Scalar, Sequence, is_null, to_python
 from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import PathPart, Problem
-from gateway.core.point import NUMBER_TYPES, Point, Value, ValueType
+from gateway.core.point import NUMBER_TYPES, Point, Value, ValueType, with_device
 
 _CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
     ValueType.BOOL: bool,
@@ -167,6 +168,7 @@ class Bridges:
         self,
         *,
         devices: dict[str, DeviceSpec],
+        selection: Selection,
         links: Links,
         exposures: Exposures,
         calculated: Calculated,
@@ -175,6 +177,7 @@ class Bridges:
     ) -> None:
         """`is_written` returns whether a tag is declared in the files, even if it is invalid."""
         self._devices = devices
+        self._selection = selection
         self._links = links
         self._exposures = exposures
         self._calculated = calculated
@@ -304,10 +307,10 @@ class Bridges:
     def _matching(self, pattern: str) -> Iterator[tuple[Point, tuple[str, ...]]]:
         """Yield each point that matches the pattern, with the substrings matched by the `*` wildcards."""
         regex = re.compile("([^/]*)".join(re.escape(part) for part in pattern.split("*")))
-        for spec in self._devices.values():
-            for tag in spec.tags.values():
-                if (match := regex.fullmatch(tag.point.name)) is not None:
-                    yield tag.point, match.groups()
+        for device, declared in self._selection.points(pattern):
+            point = with_device(declared, device.name)
+            if (match := regex.fullmatch(point.name)) is not None:
+                yield point, match.groups()
 
     def _source_point(
         self, source: Point, model: DeviceBridge, target: Point, path: tuple[PathPart, ...]

@@ -7,17 +7,16 @@ from collections.abc import Callable, Iterator
 import msgspec
 
 from gateway.config.calculated import Calculated
-from gateway.config.device_tags import declared_points
 from gateway.config.faults import Collector, validate
 from gateway.config.kinds import Kinds, ServerModels
 from gateway.config.links import Links
 from gateway.config.models import Exposed
 from gateway.config.repeat import shift_node
 from gateway.config.scalars import choice, format_value
-from gateway.config.site import DeviceSpec, ExposedPoint, ExposeRule, Path_
+from gateway.config.selection import Selection
+from gateway.config.site import ExposedPoint, ExposeRule, Path_
 from gateway.config.tree import FilePosition, Mapping, Node, Sequence, is_null, to_python, without
-from gateway.core.pattern import glob
-from gateway.core.point import Point, ValueType
+from gateway.core.point import ValueType
 
 SHIFTED: tuple[str, ...] = ("at", "quality", "command_at")
 """Keys whose addresses increase by `stride` for each successive point that a pattern matches."""
@@ -29,7 +28,7 @@ class Exposures:
     def __init__(
         self,
         *,
-        devices: dict[str, DeviceSpec],
+        selection: Selection,
         links: Links,
         kinds: Kinds,
         calculated: Calculated,
@@ -39,8 +38,9 @@ class Exposures:
         """`is_written(device/tag)` returns whether the tag is declared in the files,
         even if it is invalid.
         """
-        self._devices = devices
+        self._selection = selection
         self._links = links
+        self._servers = [name for name, spec in links.specs.items() if spec.is_server]
         self._kinds = kinds
         self._calculated = calculated
         self._is_declared = is_written
@@ -141,7 +141,7 @@ class Exposures:
 
     def _models(self, node: Mapping) -> ServerModels | None:
         link = node.items.get("link")
-        servers = [name for name, spec in self._links.specs.items() if spec.is_server]
+        servers = self._servers
         if link is None:
             self._errors.add(
                 (node.place, "no 'link'", f"link: {choice('', servers)}" if servers else "link:")
@@ -176,7 +176,7 @@ class Exposures:
         if not isinstance(node, Mapping):
             self._errors.add((node.place, format_value(to_python(node)), "a mapping: at, type …"))
             return
-        matched = list(self._matching(device, tag))
+        matched = [(point.device or spec.name, point) for spec, point in self._selection.points(key)]
         if not matched and not self._is_declared(key):
             found_text = f"{format_value(key)}, which no tag matches"
             self._errors.report_unmatched((position, found_text, "an existing device/tag"), device=device)
@@ -212,16 +212,6 @@ class Exposures:
                     )
                 )
             yield ExposedPoint(device=owner, declared=point, model=model, path=path)
-
-    def _matching(self, device: str, tag: str) -> Iterator[tuple[str, Point]]:
-        devices, tags = glob(device), glob(tag)
-        for name, spec in self._devices.items():
-            if devices.fullmatch(name):
-                yield from (
-                    (point.device or name, point)
-                    for point in declared_points(spec.tags)
-                    if tags.fullmatch(point.tag)
-                )
 
 
 def _shift_addresses(node: Mapping, by: int) -> Mapping:

@@ -175,7 +175,7 @@ def _assemble(
 
         add_instantaneous_tags(specs, calculated)
     exposures = Exposures(
-        devices=specs,
+        selection=rules.selection,
         links=links,
         kinds=kinds,
         calculated=calculated,
@@ -185,6 +185,7 @@ def _assemble(
     expose = exposures.build(root.items.get("expose"))
     bridges = Bridges(
         devices=specs,
+        selection=rules.selection,
         links=links,
         exposures=exposures,
         calculated=calculated,

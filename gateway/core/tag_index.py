@@ -1,4 +1,4 @@
-"""Selects tags by `device/tag` patterns and attributes, at a cost that depends on the result, not the site."""
+"""Selects tags by `device/tag` patterns and attributes, without testing every tag for every rule."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ class TagIndex(Generic[Tags]):
         groups: Iterable[tuple[str, Tags]],
         *,
         names_of: Callable[[Tags], Iterable[str]],
-        values_of: Callable[[Tags, str], Iterable[str | None]],
-        default_of: Callable[[int, str], str | None],
+        values_of: Callable[[Tags, str], Iterable[str | None]] = lambda tags, _name: [None] * len(tags),
+        default_of: Callable[[int, str], str | None] = lambda _group, _name: None,
     ) -> None:
         """Index `groups`, which are pairs of a device name and its tags.
 

@@ -9,6 +9,7 @@ import msgspec
 
 from gateway.config.faults import locate
 from gateway.config.reading import Reading
+from gateway.config.selection import declared_tags
 from gateway.config.site import UplinkSpec
 from gateway.config.site_section import EventRule
 from gateway.config.topics import TopicUse, render_topic
@@ -107,8 +108,13 @@ def _claim_topics(reading: Reading, uplink: UplinkSpec, model: AlarmPublish, pos
     """Claim a rule's topics. Alarms may share one, because each message names its alarm."""
     topics, use = reading.host.topics, TopicUse(position, "alarms", "alarms")
     for device, tags in reading.host.selection.matching(model.match):
+        specs = declared_tags(device)
+        claimed: set[tuple[str, ...]] = set()  # the placeholder values of the topics of this device
         for tag in tags:
-            alarm = device.tags[tag].model.alarm
+            alarm = specs[tag].model.alarm
             for condition, priority in () if alarm is None else alarm.conditions():
                 names = {"device": device.name, "tag": tag, "condition": condition, "priority": priority}
-                topics.claim(uplink, render_topic(model.topic, {**topics.names, **names}), use)
+                key = tuple([value for name, value in names.items() if f"{{{name}}}" in model.topic])
+                if key not in claimed:
+                    claimed.add(key)
+                    topics.claim(uplink, render_topic(model.topic, {**topics.names, **names}), use)

@@ -34,6 +34,7 @@ from gateway.pipeline.translate.command import (
     build_reply,
 )
 from gateway.pipeline.translate.errors import RuleError
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
 from gateway.pipeline.views.source import CommandCounts
@@ -98,11 +99,12 @@ class CommandDispatcher(Part):
     def set_rules(self, site: Site, layouts: Sequence[Layout], writables: Mapping[str, Writable]) -> None:
         """Apply the command rules of `site`. `writables` must come from the same site."""
         self._rules = {}
+        indexed = IndexedLayouts(layouts)
         for rule in site.commands:
             if not rule.model.topic:  # this uplink has no configurable topics
                 continue
             translation = TranslationMap(gateway=site.name, site=site.site, commands=command_spec(rule))
-            compiled = compile_map(translation, layouts)
+            compiled = compile_map(translation, indexed)
             self._rules.setdefault(rule.uplink, []).append(_Rule(rule, compiled, policy_of(rule)))
         self.callers = Callers(site.callers, layouts)
         self._gatekeeper.use_points(writables)
@@ -455,6 +457,7 @@ def command_spec(rule: CommandRule) -> CommandSpec:
 def check_commands(site: Site, layouts: Iterable[Layout]) -> list[Problem]:
     """Return naming problems in rules with `rename`. Other rules cannot clash unless their topics do."""
     problems: list[Problem] = []
+    layouts = IndexedLayouts.of(layouts)
     for rule in site.commands:
         if not rule.model.rename:
             continue

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 import msgspec
@@ -38,6 +38,7 @@ from gateway.pipeline.plan.subscriptions import (
     to_replay,
     to_report_policy,
 )
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 
 _log = logging.getLogger("gateway.rules")
 
@@ -96,7 +97,7 @@ class Deliveries(Part):
         for consumer in self._detached:
             self._reset_outboxes(consumer)
         self._detached.clear()
-        all_layouts = tuple(layouts)
+        all_layouts = IndexedLayouts(layouts)
         self._find_changed_topics(site)
         before = [name for name, _lane in self._configured] or [
             name for _lane, name in self._journal.orphans()
@@ -147,8 +148,9 @@ class Deliveries(Part):
         for key in (*deliveries, *self._draining):
             self._stranded.pop(key, None)
         self._order_backlogs()
+        orphans = set(self._journal.orphans())
         for subscription in subscriptions:
-            self._drain_other_lane(site, subscription)
+            self._drain_other_lane(site, subscription, orphans)
         events = {
             name: delivery.kept.events
             for (name, _lane), delivery in self._draining.items()
@@ -177,7 +179,9 @@ class Deliveries(Part):
         )
         return Priority.SPILLED if is_spilled else priority
 
-    def _drain_other_lane(self, site: Site, subscription: Subscription) -> None:
+    def _drain_other_lane(
+        self, site: Site, subscription: Subscription, orphans: Collection[tuple[Priority, str]]
+    ) -> None:
         """Deliver the backlog that a change of durability has left in the other lane."""
         name = subscription.name
         lane = (
@@ -185,7 +189,7 @@ class Deliveries(Part):
             if self._lane(subscription, Priority.NORMAL) is Priority.SPILLED
             else Priority.SPILLED
         )
-        if (lane, name) not in self._journal.orphans() or (name, lane) in self._draining:
+        if (lane, name) not in orphans or (name, lane) in self._draining:
             return
         left = self._delivery(site, subscription, lane, {})
         left.cursor.is_configured = False
@@ -447,45 +451,36 @@ def corrected_rules(before: Mapping[str, PublishRule | None], site: Site) -> dic
     A topic counts as changed if exactly one rule was removed and one added for the same uplink and points.
     """
     now = {stream_name(rule): rule for rule in site.publish}
-    removed = {name: rule for name, rule in before.items() if rule is not None and name not in now}
-    added = [rule for name, rule in now.items() if name not in before]
-    corrected: dict[str, PublishRule] = {}
-    for name, rule in removed.items():
-        same = [other for other in added if _selection_key(other) == _selection_key(rule)]
-        if (
-            len(same) == 1
-            and [_selection_key(removed_rule) for removed_rule in removed.values()].count(
-                _selection_key(rule)
-            )
-            == 1
-        ):
-            corrected[name] = same[0]
-    return corrected
+    removed = {
+        name: _selection_key(rule) for name, rule in before.items() if rule is not None and name not in now
+    }
+    added = {name: _selection_key(rule) for name, rule in now.items() if name not in before}
+    return {old: now[new] for old, new in _unique_pairs(removed, added)}
 
 
 def corrected_since(before: Collection[str], site: Site) -> dict[str, PublishRule]:
     """Like `corrected_rules`, but using only the stream names, which contain uplink, topic and match."""
     now = {stream_name(rule): rule for rule in site.publish}
-    removed = [name for name in before if name not in now and name.count(" ") > 1]
-    added = [name for name in now if name not in before]
-    corrected: dict[str, PublishRule] = {}
-    for name in removed:
-        same = [other for other in added if _uplink_and_match(other) == _uplink_and_match(name)]
-        if (
-            len(same) == 1
-            and [_uplink_and_match(removed_name) for removed_name in removed].count(_uplink_and_match(name))
-            == 1
-        ):
-            corrected[name] = now[same[0]]
-    return corrected
+    removed = {name: _uplink_and_match(name) for name in before if name not in now and name.count(" ") > 1}
+    added = {name: _uplink_and_match(name) for name in now if name not in before}
+    return {old: now[new] for old, new in _unique_pairs(removed, added)}
+
+
+def _unique_pairs(removed: Mapping[str, Hashable], added: Mapping[str, Hashable]) -> list[tuple[str, str]]:
+    """Pair each removed name with the added name of the same key, if no other name has that key."""
+    removed_counts, added_counts = Counter(removed.values()), Counter(added.values())
+    by_key = {key: name for name, key in added.items()}
+    return [
+        (name, by_key[key]) for name, key in removed.items() if removed_counts[key] == added_counts[key] == 1
+    ]
 
 
 def _uplink_and_match(name: str) -> tuple[str, str]:
     return name.partition(" ")[0], name.rpartition(" ")[2]
 
 
-def _selection_key(rule: PublishRule) -> tuple[object, ...]:
-    return (rule.uplink, tuple(rule.model.match), rule.model.where)
+def _selection_key(rule: PublishRule) -> Hashable:
+    return (rule.uplink, tuple(rule.model.match), frozenset(rule.model.where.items()))
 
 
 class SpoolCursor:

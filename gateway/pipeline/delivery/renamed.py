@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
 from typing import Final
@@ -52,7 +53,7 @@ class RenamedStreams:
             self._worker.submit(write, done=lambda _: None, failed=_log_write_error)
         successors: dict[str, Subscription] = {}
         for names in _groups(pairs):
-            configured = names & now.keys()
+            configured = {name for name in names if name in now}
             if len(configured) == 1:
                 successor = now[configured.pop()]
                 successors |= {name: successor for name in names if _uplink_of(name) not in site.uplinks}
@@ -67,16 +68,22 @@ def find_renames(removed: Iterable[str], added: Collection[Subscription]) -> Map
     renames: dict[str, str] = {}
     left = list(removed)
     for ending in (_without_uplink, _selection):
+        taken = set(renames.values())
+        by_ending: dict[str, list[str]] = {}
+        for subscription in added:
+            if subscription.name not in taken:
+                by_ending.setdefault(ending(subscription), []).append(subscription.name)
+        lengths = set(map(len, by_ending))
         candidates = [
-            (name, subscription.name)
+            (name, new)
             for name in left
-            for subscription in added
-            if subscription.name not in renames.values()
-            and name not in renames
-            and name.endswith(ending(subscription))
+            if name not in renames
+            for length in lengths
+            if length <= len(name)
+            for new in by_ending.get(name[len(name) - length :], ())
         ]
-        old_names, new_names = [old for old, _ in candidates], [new for _, new in candidates]
-        renames |= {old: new for old, new in candidates if old_names.count(old) == new_names.count(new) == 1}
+        old_names, new_names = Counter(old for old, _ in candidates), Counter(new for _, new in candidates)
+        renames |= {old: new for old, new in candidates if old_names[old] == new_names[new] == 1}
     return renames
 
 
@@ -95,11 +102,11 @@ def _selection(subscription: Subscription) -> str:
 
 def _groups(pairs: Iterable[tuple[str, str]]) -> list[set[str]]:
     """Return the sets of names that pairs connect."""
-    groups: list[set[str]] = []
-    for pair in pairs:
-        joined = set(pair).union(*[group for group in groups if not group.isdisjoint(pair)])
-        groups = [*[group for group in groups if group.isdisjoint(pair)], joined]
-    return groups
+    group_of: dict[str, set[str]] = {}
+    for first, second in pairs:
+        joined = group_of.get(first, {first}) | group_of.get(second, {second})
+        group_of.update(dict.fromkeys(joined, joined))
+    return list({id(group): group for group in group_of.values()}.values())
 
 
 def _log_write_error(error: BaseException) -> None:

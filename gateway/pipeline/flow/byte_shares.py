@@ -5,7 +5,9 @@ An unused share goes to the other senders. An idle sender accumulates no credit.
 
 from __future__ import annotations
 
+from bisect import insort
 from collections.abc import Sequence
+from functools import partial
 from typing import Final, Protocol
 
 from gateway.pipeline.flow.outbox import Entry, Outbox
@@ -37,13 +39,20 @@ class _Share:
 
 
 class ByteShares:
-    """A `Sender` that combines several weighted senders."""
+    """A `Sender` that combines several weighted senders.
+
+    Empty outboxes leave the queue until they have a record, so idle rules cost nothing.
+    """
 
     def __init__(self, senders: Sequence[tuple[Sender, float]]) -> None:
         """Initialise from (sender, weight) pairs. Bytes are shared in proportion to the weights."""
         self._shares: Final = [_Share(sender, weight) for sender, weight in senders]
+        # (due, turn, share), sorted. The turn is unique; on a tie, the sender served most recently goes last.
+        self._queue: Final = [(0.0, turn, share) for turn, share in enumerate(self._shares)]
+        self._filled: Final[list[tuple[float, int, _Share]]] = []  # outboxes that return to the queue
+        self._turns = len(self._shares)
         self._now = 0.0
-        self._last: _Share | None = None
+        self._last: _Share | None = None  # not in the queue until it has been charged
 
     @property
     def sent_bytes(self) -> int:
@@ -55,17 +64,29 @@ class ByteShares:
         shares = self._shares
         if len(shares) == 1:  # a single sender needs no scheduling
             return shares[0].sender.take()
-        if self._last is not None:
-            self._charge(self._last)
+        queue, last = self._queue, self._last
+        if last is not None:
+            self._charge(last)
+            self._turns += 1
+            insort(queue, (last.due, self._turns, last))
             self._last = None
-        shares.sort(key=lambda turn: turn.due)
-        for index, share in enumerate(shares):
-            entry = share.sender.take()
+        while self._filled:
+            insort(queue, self._filled.pop())
+        index = 0
+        while index < len(queue):
+            queued = queue[index]
+            share = queued[2]
+            sender = share.sender
+            entry = sender.take()
             if entry is not None:
                 self._now = share.due = max(share.due, self._now)
                 self._last = share
-                shares.append(shares.pop(index))  # on a tie, the sender that was just served goes last
+                del queue[index]
                 return entry
+            if isinstance(sender, Outbox) and sender.notify_when_filled(partial(self._filled.append, queued)):
+                del queue[index]
+            else:
+                index += 1
         return None
 
     def _charge(self, share: _Share) -> None:

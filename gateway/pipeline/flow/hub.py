@@ -188,6 +188,7 @@ class Hub:
         self._seq = 0
         self._set_alarm = set_alarm
         self._feeds: dict[Layout, tuple[_ReportStream, ...]] = {}
+        self._feeds_by_stream: dict[str, list[tuple[Layout, _ReportStream]]] = {}
         self._expressions: dict[Layout, BlockExpressions] = {}
         self._virtual: VirtualTags | None = None
         self._late_calculation: LateCalculation | None = None
@@ -229,6 +230,10 @@ class Hub:
                     reporter = _new_reporter(layout, stream.policy, columns)
                 feeds.setdefault(layout, []).append(_ReportStream(stream, reporter, outboxes))
         self._feeds = {layout: tuple(layout_feeds) for layout, layout_feeds in feeds.items()}
+        self._feeds_by_stream = {}
+        for layout, layout_feeds in self._feeds.items():
+            for feed in layout_feeds:
+                self._feeds_by_stream.setdefault(feed.name, []).append((layout, feed))
         subscribers = [
             outbox
             for layout_feeds in self._feeds.values()
@@ -343,18 +348,17 @@ class Hub:
     def resend(self, stream: Stream) -> None:
         """Resend the current values of a stream, because some of its records were lost."""
         now_ns = self._clock.monotonic_ns()
-        for layout, feeds in self._feeds.items():
-            for feed in feeds:
-                if (feed.name, feed.lane) != (stream.name, stream.lane):
-                    continue
-                read = feed.reporter.snapshot(now_ns)
-                batches = (
-                    self.image.snapshot(layout).told_again(feed.reporter.columns) if read is None else (read,)
-                )
-                for batch in batches:
-                    self._emit(feed, batch)
-                if feed.reporter.deadline_ns < feed.scheduled_ns:
-                    self._schedule(feed)
+        for layout, feed in self._feeds_by_stream.get(stream.name, ()):
+            if feed.lane != stream.lane:
+                continue
+            read = feed.reporter.snapshot(now_ns)
+            batches = (
+                self.image.snapshot(layout).told_again(feed.reporter.columns) if read is None else (read,)
+            )
+            for batch in batches:
+                self._emit(feed, batch)
+            if feed.reporter.deadline_ns < feed.scheduled_ns:
+                self._schedule(feed)
 
     def throttle(self, min_ns: Mapping[str, int]) -> None:
         """Throttle streams to one report per point every `min_ns[stream]`; 0 ends the throttling.
@@ -480,6 +484,7 @@ class Hub:
         """Pause continuous polling while urgent work is in progress. Pair each call with `release`."""
         self._urgent += 1
         self._held_ns = self._clock.monotonic_ns()
+        self.pace.on_command(self._held_ns)
 
     def release(self) -> None:
         """End a pause that `hold` started."""

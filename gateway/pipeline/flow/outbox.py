@@ -173,6 +173,7 @@ class Outbox:
         self.unstored = 0  # records or ranges that were neither stored on disk nor sent live
         self._is_journal_working = True
         self._ahead: tuple[Outbox, ...] = ()
+        self._on_filled: Callable[[], None] | None = None  # see `notify_when_filled`
         self.is_followed = False
         self.stored: StoredBacklog | None = None  # backlog left by earlier runs, if any
 
@@ -184,6 +185,8 @@ class Outbox:
         position = (batch.epoch, batch.seq)
         self._last = position
         self.offered += 1
+        if self._on_filled is not None:
+            self._notify_filled()
         if not self.is_online:
             self._add_hole(after, position)
             return
@@ -241,6 +244,22 @@ class Outbox:
             return self._take_live()
         return None
 
+    def notify_when_filled(self, callback: Callable[[], None]) -> bool:
+        """Return whether the outbox is empty, and if so, call back once before it next has a record.
+
+        The caller need not call `take` until then. A pending earlier callback is called now.
+        """
+        if self._tail or self._holes:
+            return False
+        self._notify_filled()
+        self._on_filled = callback
+        return True
+
+    def _notify_filled(self) -> None:
+        callback, self._on_filled = self._on_filled, None
+        if callback is not None:
+            callback()
+
     def hold(self, entry: Entry) -> None:
         """Mark `entry` as delivered but possibly needing a resend: neither in flight nor acknowledged."""
         self.in_flight -= 1
@@ -263,6 +282,7 @@ class Outbox:
             self.stored.records += 1
         self._leave_first_hole()
         self._put_back(entry.after, entry.position)
+        self._notify_filled()
         self._wake()
 
     def pause(self, *, is_paused: bool) -> None:

@@ -15,6 +15,7 @@ from gateway.pipeline.plan.costs import LinkCost
 from gateway.pipeline.plan.rules import RuleCompiler
 from gateway.pipeline.plan.sample_traffic import SampleValues, flows_of, periods_of
 from gateway.pipeline.plan.subscriptions import columns_of, rule_subscription, to_report_policy
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 
 MONTH_S: Final = 30 * 86_400
 HEADERS_BYTES: Final = 52  # IPv4 and TCP headers with timestamps
@@ -55,10 +56,11 @@ def estimate_data_rates(compiled: Compiled, costs: list[LinkCost], *, share: flo
         for uplink_spec in site.uplinks.values()
         if uplink_spec.model.statuses_per_s
     ]
+    layouts = IndexedLayouts(compiled.layouts)
     for rule in site.publish:
         stored_rule = rule_subscription(rule)
         uplink, sample, per_s = site.uplinks[rule.uplink], SampleValues(), 0.0
-        for lane, columns in columns_of(stored_rule, compiled.layouts).items():
+        for lane, columns in columns_of(stored_rule, layouts).items():
             stream = Stream(
                 name=stored_rule.name, policy=to_report_policy(stored_rule.report), lane=lane, columns=columns
             )

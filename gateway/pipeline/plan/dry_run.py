@@ -38,6 +38,7 @@ from gateway.pipeline.plan.plugins import driver_plugin, load_link_compiler
 from gateway.pipeline.plan.rules import RuleCompiler
 from gateway.pipeline.plan.subscriptions import LANES, columns_of, rule_subscription, stream_name
 from gateway.pipeline.translate.command import ParsedCommand
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 
 FIRST_SCAN_NS: Final = 1_767_225_600_000_000_000  # 2026-01-01T00:00:00Z, the time of a test case's first scan
 SCAN_NS: Final = 1_000_000_000  # interval between the scans of a test case
@@ -120,9 +121,9 @@ class DryRun:
         self._layouts: Final = {
             (layout.device, tag): layout for layout in compiled.layouts for tag in layout.index
         }
+        layouts = IndexedLayouts(compiled.layouts)
         self._rule_columns: Final = [
-            (str(rule.index), columns_of(rule_subscription(rule), compiled.layouts))
-            for rule in compiled.site.publish
+            (str(rule.index), columns_of(rule_subscription(rule), layouts)) for rule in compiled.site.publish
         ]
         self._routes: Final = RuleCompiler(compiled.site).routes
         self._rules: Final = {str(rule.index): rule for rule in compiled.site.publish}

@@ -16,8 +16,9 @@ from gateway.config.site import Site
 from gateway.core.point import Layout, Priority
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
-from gateway.pipeline.plan.subscriptions import LANES, by_lane
-from gateway.pipeline.translate.match import Match, select
+from gateway.pipeline.plan.subscriptions import LANES, as_tuple, by_lane
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
+from gateway.pipeline.translate.match import Match
 
 if TYPE_CHECKING:  # not imported at run time unless the site has windows
     from gateway.pipeline.windows.plan import WindowPlan
@@ -101,14 +102,17 @@ def _each_scan(history: HistorySection) -> HistorySection:
 
 def recorded_columns(site: Site, history: HistorySection, layouts: Iterable[Layout]) -> RecordedColumns:
     """Split the matched points into those that a publish rule records and those that history must record."""
-    match = Match(tuple(history.match))
-    others = [Match(tuple(rule.model.match)) for rule in site.publish if covers_history(rule.model, history)]
+    indexed = IndexedLayouts.of(layouts)
+    of_history = dict(indexed.select(Match(tuple(history.match))))
+    of_rules: dict[Layout, list[tuple[int, ...]]] = {}
+    for patterns in {tuple(rule.model.match) for rule in site.publish if covers_history(rule.model, history)}:
+        for layout, columns in indexed.select(Match(patterns)):
+            of_rules.setdefault(layout, []).append(as_tuple(columns))
     published: dict[Layout, tuple[int, ...]] = {}
     history_only: dict[Layout, tuple[int, ...]] = {}
-    for layout in layouts:
-        matched = _columns(layout, match)
-        rule_columns = [_columns(layout, other) for other in others]
-        if matched in rule_columns or not any(rule_columns):  # fast path for the usual case: all or none
+    for layout in indexed:
+        matched, rule_columns = as_tuple(of_history.get(layout, ())), of_rules.get(layout, [])
+        if matched in rule_columns or not rule_columns:  # fast path for the usual case: all or none
             published[layout], history_only[layout] = (
                 (matched, ()) if matched in rule_columns else ((), matched)
             )
@@ -145,8 +149,3 @@ def covers_history(rule: Publish, history: HistorySection) -> bool:
     if history_report.on == "scan" or rule_report.min_ns > history_report.min_ns:
         return False
     return not history_report.heartbeat_ns or 0 < rule_report.heartbeat_ns <= history_report.heartbeat_ns
-
-
-def _columns(layout: Layout, match: Match) -> tuple[int, ...]:
-    columns = select(layout, match)
-    return tuple(range(len(layout))) if columns is None else columns

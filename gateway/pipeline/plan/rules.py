@@ -13,6 +13,7 @@ from gateway.pipeline.flow.uplink import Route
 from gateway.pipeline.plan.presentation import with_current_labels
 from gateway.pipeline.plan.subscriptions import stream_name
 from gateway.pipeline.translate.errors import RuleError
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.payload import Format, TimeUnit
 from gateway.pipeline.translate.rule import RuleSpec, default_fields, default_time
 from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
@@ -45,7 +46,7 @@ def map_input_of(site: Site, rule: PublishRule) -> TranslationMap:
 
 def check_rules(site: Site, layouts: Iterable[Layout]) -> list[Problem]:
     """Return the problems in publish rules that appear only when their payloads are compiled."""
-    layouts = list(layouts)
+    layouts = IndexedLayouts.of(layouts)
     problems: dict[Problem, None] = {}
     for rule in site.publish:
         model = rule.model

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final
 
 import msgspec
@@ -17,6 +17,7 @@ from gateway.core.point import Layout, Priority
 from gateway.pipeline.flow.outbox import Replay
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
 from gateway.pipeline.journal.cursor import OverflowPolicy
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match, select
 
 LANES: Final = (Priority.ALARM, Priority.NORMAL)  # the most urgent first
@@ -36,8 +37,16 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     report: Report
     buffer: Buffer
     columns: Callable[[Layout], Sequence[int]]  # returns the subscribed columns of a layout
+    match: Match | None = None  # selects the same columns, if set
     rule: PublishRule | None = None  # set for a publish rule
     events: EventRule | None = None  # set for a feature's event rule
+
+    def select(self, layouts: IndexedLayouts) -> Iterable[tuple[Layout, Sequence[int]]]:
+        """Return the layouts with subscribed columns, in order, together with those columns."""
+        if self.match is not None:
+            return layouts.select(self.match)
+        candidates = layouts if self.events is None else layouts.of_device(self.events.point.device)
+        return ((layout, columns) for layout in candidates if (columns := self.columns(layout)))
 
 
 def subscriptions_of(site: Site) -> Iterator[Subscription]:
@@ -78,6 +87,7 @@ def rule_subscription(rule: PublishRule) -> Subscription:
         report=rule.model.report,
         buffer=rule.model.buffer,
         columns=columns,
+        match=match,
         rule=rule,
     )
 
@@ -135,23 +145,37 @@ def _columns_named(names: frozenset[str], layout: Layout) -> Sequence[int]:
 def columns_of(
     subscription: Subscription, layouts: Iterable[Layout]
 ) -> dict[Priority, dict[Layout, tuple[int, ...]]]:
-    """Return a subscription's columns by lane and layout."""
+    """Return a subscription's columns by lane and layout.
+
+    For several subscriptions, pass the same `IndexedLayouts` each time.
+    """
     by_priority: dict[Priority, dict[Layout, tuple[int, ...]]] = {lane: {} for lane in LANES}
-    for layout in layouts:
-        for lane, lane_columns in by_lane(layout, subscription.columns(layout)):
+    for layout, columns in subscription.select(IndexedLayouts.of(layouts)):
+        for lane, lane_columns in by_lane(layout, columns):
             by_priority[lane][layout] = lane_columns
     return by_priority
 
 
 def by_lane(layout: Layout, columns: Sequence[int]) -> Iterator[tuple[Priority, tuple[int, ...]]]:
     """Group a layout's columns by the lane of their points, omitting empty lanes."""
-    lanes = {point.priority for point in layout.points}
-    if len(lanes) == 1 and columns:  # fast path: most layouts use one lane
-        yield from ((lane, tuple(columns)) for lane in lanes)
+    points = layout.declared_points
+    lanes = {points[column].priority for column in columns}
+    if len(lanes) == 1:  # fast path: most layouts use one lane
+        yield lanes.pop(), as_tuple(columns)
         return
     for lane in LANES:
-        if lane_columns := tuple([column for column in columns if layout.points[column].priority is lane]):
-            yield lane, lane_columns
+        if lane in lanes:
+            yield lane, tuple([column for column in columns if points[column].priority is lane])
+
+
+def as_tuple(columns: Sequence[int]) -> tuple[int, ...]:
+    """Return columns as a tuple. Equal ranges share one, since most rules select whole layouts."""
+    return _range_tuple(columns) if isinstance(columns, range) else tuple(columns)
+
+
+@lru_cache(maxsize=64)
+def _range_tuple(columns: range) -> tuple[int, ...]:
+    return tuple(columns)
 
 
 # Journal limits derived from buffer settings
@@ -178,7 +202,7 @@ def lane_bytes(site: Site, lane: Priority) -> int:
     if lane is Priority.ALARM:
         return alarm
     rest = site.journal.max_bytes - alarm
-    return rest // 2 if any(is_spilling(buffer) for buffer in buffers_of(site)) else rest
+    return rest // 2 if site.has_spilling_buffer else rest
 
 
 def buffers_of(site: Site) -> Iterator[Buffer]:

@@ -20,10 +20,11 @@ from gateway.pipeline.translate.command_value import (
     value_from_text,
 )
 from gateway.pipeline.translate.errors import RuleError, did_you_mean
-from gateway.pipeline.translate.match import Attributes, Match, check_match, select
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
+from gateway.pipeline.translate.match import Attributes, Match, check_match
 from gateway.pipeline.translate.payload import SENML, Format, encode, sanitise
 from gateway.pipeline.translate.rename import Renames, apply_renames, receiver_name
-from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, check_topic, placeholder_values
+from gateway.pipeline.translate.topic import TopicTemplate, check_topic, placeholder_values
 
 PAYLOAD_BYTES_MAX: Final = 65_536  # ample, since a command sets only one point
 ID_CHARACTERS_MAX: Final = 128
@@ -241,8 +242,8 @@ def compile_command_rule(
 
     Raises `RuleError` with all problems found.
     """
-    layouts = tuple(layouts)
-    attributes = frozenset[str]().union(*map(attribute_names, layouts))
+    indexed = IndexedLayouts.of(layouts)
+    attributes = indexed.attribute_names
     problems = check_command_rule(rule, attributes=attributes)
     if problems:
         raise RuleError(problems)
@@ -254,9 +255,7 @@ def compile_command_rule(
     }
     entries: dict[bytes, _Entry] = {}
     devices: dict[str, _Device] = {}
-    for layout in layouts:
-        columns = select(layout, match)
-        matched = tuple(range(len(layout))) if columns is None else columns
+    for layout, matched in indexed.select(match):
         renamed_layout = apply_renames(layout, matched, rule.rename)
         for column in matched:
             point = layout.points[column]
@@ -272,14 +271,10 @@ def compile_command_rule(
             if existing.name != point.name:
                 actual = f"{name.decode()!r} for {existing.name} and for {point.name}"
                 problems.append(Problem(("topic",), actual, "a unique topic for each point"))
-        if matched:
-            tags = frozenset(renamed_layout.points[column].tag for column in matched)
-            known_tags = (
-                devices[renamed_layout.device].tags if renamed_layout.device in devices else frozenset[str]()
-            )
-            devices[renamed_layout.device] = _Device(
-                placeholder_values(renamed_layout, None, **constants), tags | known_tags
-            )
+        tags = frozenset(renamed_layout.declared_points[column].tag for column in matched)
+        if renamed_layout.device in devices:
+            tags |= devices[renamed_layout.device].tags
+        devices[renamed_layout.device] = _Device(placeholder_values(renamed_layout, None, **constants), tags)
     problems += [
         Problem(
             ("reply",),

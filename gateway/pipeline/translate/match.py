@@ -24,7 +24,7 @@ class Match:
     filters further by attributes.
     """
 
-    __slots__ = ("_exclude", "_include", "patterns", "where")
+    __slots__ = ("_exclude", "_include", "conditions", "patterns", "where")
 
     def __init__(self, patterns: Iterable[str], where: Attributes = ()) -> None:
         """Raises `RuleError` if `check_match` reports problems."""
@@ -33,6 +33,7 @@ class Match:
             raise RuleError(problems)
         self._include = tuple(_parts(text) for text in self.patterns if not text.startswith(EXCLUDE))
         self._exclude = tuple(_parts(text[1:]) for text in self.patterns if text.startswith(EXCLUDE))
+        self.conditions: Final = where
         self.where: Final = Where(where)
 
     def of_device(self, device: str) -> Callable[[str], object]:
@@ -94,18 +95,18 @@ def select(layout: Layout, match: Match) -> tuple[int, ...] | None:
     """Return the matching columns of the layout: None for all, () for none."""
     if layout.is_inner:
         return ()
-    device = layout.device
-    # a list is faster
-    if match.matches_all_tags(device) and all([point.device == device for point in layout.points]):  # noqa: C419
-        return None if layout.points else ()
+    device, points = layout.device, layout.declared_points  # a template's points have no device name
+    is_own = {point.device for point in points} <= {"", device}
+    if is_own and match.matches_all_tags(device):
+        return None if points else ()
     covers = match.of_device(device)
     columns = tuple(
         column
-        for column, point in enumerate(layout.points)
-        if (covers(point.tag) if point.device == layout.device else match.covers(point.device, point.tag))
+        for column, point in enumerate(points)
+        if (covers(point.tag) if is_own else match.covers(point.device or device, point.tag))
         and (not match.where or match.where.matches(attributes_of(layout, point)))
     )
-    return None if columns and len(columns) == len(layout.points) else columns
+    return None if columns and len(columns) == len(points) else columns
 
 
 def attributes_of(layout: Layout, point: Point) -> dict[str, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -18,9 +19,10 @@ from gateway.pipeline.translate.command import (
     compile_command_rule,
 )
 from gateway.pipeline.translate.errors import RuleError
-from gateway.pipeline.translate.match import Match, select
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
+from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.plan import Message, Plan, compile_rule
-from gateway.pipeline.translate.rename import name_conflict, receiver_name
+from gateway.pipeline.translate.rename import name_conflict
 from gateway.pipeline.translate.rule import RuleSpec
 
 
@@ -85,18 +87,23 @@ def compile_map(translation: TranslationMap, layouts: Iterable[Layout] = ()) -> 
     Problem paths are relative to the rule for both `publish` and `commands`. Compile the two separately to
     distinguish them.
     """
-    layouts = tuple(layouts)
+    indexed = IndexedLayouts.of(layouts)
     commands: CommandMap | None = None
     if translation.commands is not None:
         commands = compile_command_rule(
-            translation.commands, layouts, gateway=translation.gateway, site=translation.site
+            translation.commands, indexed, gateway=translation.gateway, site=translation.site
         )
     translator = Translator(translation, commands)
-    if clashes := _name_clashes(translation.publish, layouts):
+    rule = translation.publish
+    if rule is None:
+        return translator
+    selected = [] if check_match(rule.match) else indexed.select(Match(rule.match, rule.where))
+    if clashes := _name_clashes(rule, selected):
         raise RuleError(clashes)
     problems: dict[Problem, None] = {}
     topics: dict[bytes, str] = {}
-    for layout in layouts:
+    # A rule that selects nothing is still validated, against the first layout.
+    for layout in [layout for layout, _ in selected] or islice(indexed, 1):
         try:
             plan = translator.plan(layout)
         except RuleError as error:
@@ -104,7 +111,7 @@ def compile_map(translation: TranslationMap, layouts: Iterable[Layout] = ()) -> 
                 problems[Problem(problem.path, f"{problem.found} ({layout.device})", problem.expected)] = None
             break  # other devices have the same problems, so one example is enough
         for topic, owner in () if plan is None else plan.topics():
-            if translation.publish is not None and translation.publish.identifies_device:
+            if rule.identifies_device:
                 owner = owner.partition("/")[2] or "several devices"
             first = topics.setdefault(topic, owner)
             if first != owner:
@@ -115,19 +122,19 @@ def compile_map(translation: TranslationMap, layouts: Iterable[Layout] = ()) -> 
     return translator
 
 
-def _name_clashes(rule: RuleSpec | None, layouts: Iterable[Layout]) -> list[Problem]:
+def _name_clashes(rule: RuleSpec, selected: Iterable[tuple[Layout, Iterable[int]]]) -> list[Problem]:
     """Return the name conflicts between tags in different scans of a device.
 
     `apply_renames` checks only one scan.
     """
-    if rule is None or not rule.rename:
+    if not rule.rename:
         return []
-    match, owners, problems = Match(rule.match, rule.where), dict[tuple[str, str], str](), list[Problem]()
-    for layout in layouts:
-        columns = select(layout, match)
-        for column in range(len(layout)) if columns is None else columns:
+    owners, problems = dict[tuple[str, str], str](), list[Problem]()
+    new_names = dict(dict(rule.rename).get("tag", ()))
+    for layout, columns in selected:
+        for column in columns:
             point = layout.points[column]
-            tag = receiver_name(rule.rename, "tag", point.tag)
+            tag = new_names.get(point.tag, point.tag)
             first = owners.setdefault((point.device, tag), point.name)
             if first != point.name:
                 key = point.tag if tag != point.tag else first.partition("/")[2]

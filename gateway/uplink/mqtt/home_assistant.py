@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from gateway.config.publish import Publish
 from gateway.config.site import Site
@@ -11,6 +11,7 @@ from gateway.pipeline.commands.dispatcher import command_spec
 from gateway.pipeline.plan.rules import map_input_of
 from gateway.pipeline.plan.subscriptions import rule_subscription
 from gateway.pipeline.translate.home_assistant import DiscoverySettings, Entity, discovery
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import attributes_of
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.translator import TranslationMap, compile_map
@@ -33,15 +34,16 @@ def build_discovery(
     settings = DiscoverySettings(
         prefix=listener.prefix, gateway=site.name, status_topic=model.status_topic(site.name, site.site)
     )
-    commands = _command_topics(site, layouts, uplink)
+    indexed = IndexedLayouts(layouts)
+    commands = _command_topics(site, indexed, uplink)
     messages: dict[str, bytes] = {}
     seen: set[str] = set()
     for rule in rules:
         translator, selection = compile_map(map_input_of(site, rule)), rule_subscription(rule)
-        for layout in layouts:
+        for layout, columns in selection.select(indexed):
             plan = translator.plan(layout)
             topics = () if plan is None else plan.topics()
-            for column, (topic, _) in zip(selection.columns(layout), topics, strict=True):
+            for column, (topic, _) in zip(columns, topics, strict=True):
                 point = layout.points[column]
                 tag = site.devices[point.device].tags[point.tag].model
                 write, overrides = tag.write, tag.home_assistant
@@ -72,7 +74,7 @@ def _field(model: Publish, source: str) -> str:
     return next((name for name, field_source in model.fields.items() if field_source == source), "")
 
 
-def _command_topics(site: Site, layouts: Iterable[Layout], uplink: str) -> dict[str, str]:
+def _command_topics(site: Site, layouts: IndexedLayouts, uplink: str) -> dict[str, str]:
     """Return, by point, the command topics that accept bare values.
 
     Rules with a TTL are excluded, because Home Assistant does not timestamp its commands.

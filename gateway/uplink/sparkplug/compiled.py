@@ -15,6 +15,7 @@ from gateway.core.point import Layout
 from gateway.core.quality import BAD, GOOD, NOT_YET_READ, Quality, describe
 from gateway.pipeline.flow.uplink import UplinkFeed, UplinkPorts
 from gateway.pipeline.plan.subscriptions import columns_of, rule_subscription
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.uplink.mqtt.broker import create_endpoint, create_opener, create_session
 from gateway.uplink.mqtt.credentials import Credentials, RereadingOpener, load_credentials
 from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX
@@ -143,9 +144,10 @@ class CompiledSparkplug:
         broker must accept.
         """
         metrics: dict[Layout, set[int]] = {}
+        indexed = IndexedLayouts(layouts)
         for rule in site.publish:
             if rule.uplink == self._name:
-                for columns in columns_of(rule_subscription(rule), layouts).values():
+                for columns in columns_of(rule_subscription(rule), indexed).values():
                     for layout, rule_columns in columns.items():
                         metrics.setdefault(layout, set()).update(rule_columns)
         catalogue = Catalogue(

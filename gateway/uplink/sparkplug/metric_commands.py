@@ -12,7 +12,8 @@ from gateway.core.tasks import Launch
 from gateway.pipeline.commands.dispatcher import IN_FLIGHT_WITH_REJECTED_MAX, command_spec, policy_of
 from gateway.pipeline.flow.uplink import UplinkCommands
 from gateway.pipeline.translate.command import RejectedCommand
-from gateway.pipeline.translate.match import Match, select
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
+from gateway.pipeline.translate.match import Match
 from gateway.uplink.mqtt.broker import arrival_of
 from gateway.uplink.mqtt.wire.events import Message
 from gateway.uplink.sparkplug.uplink import MetricRequest
@@ -38,14 +39,13 @@ class MetricCommands:
     def set_rules(self, site: Site, layouts: Sequence[Layout]) -> None:
         """Use the rules of `site` from now on."""
         self._policies = {}
+        indexed = IndexedLayouts(layouts)
         for rule in site.commands:
             if rule.uplink != self._uplink:
                 continue
             spec, policy = command_spec(rule), policy_of(rule)
-            match = Match(spec.match, spec.where)
-            for layout in layouts:
-                columns = select(layout, match)
-                for column in range(len(layout)) if columns is None else columns:
+            for layout, columns in indexed.select(Match(spec.match, spec.where)):
+                for column in columns:
                     self._policies.setdefault(layout.points[column].name, policy)
 
     def on_command(self, request: MetricRequest, message: Message) -> None:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import random
+from unittest.mock import Mock
 
 import pytest
 
 from gateway.pipeline.flow.byte_shares import ByteShares
+from gateway.pipeline.flow.outbox import Outbox, Replay
 
 
 class Sender:
@@ -52,3 +54,55 @@ def test_senders_without_byte_counts_are_served_round_robin():
     served = [shares.take() for _ in range(9)]
     assert [served.count(sender) for sender in senders] == [3, 3, 3]
     assert served[:3] == served[3:6] == served[6:]
+
+
+class CountingOutbox(Outbox):
+    takes = 0
+
+    def take(self):
+        self.takes += 1
+        return super().take()
+
+
+def outbox():
+    box = CountingOutbox(
+        cursor=Mock(),
+        open_reader=Mock(),
+        committed=Mock(),
+        on_commit=Mock(),
+        background=Mock(),
+        holes=(),
+        end=(1, 0),
+        replay=Replay(live_first=False, share=0.5),
+        wake=Mock(),
+        fail=Mock(),
+    )
+    box.online()
+    return box
+
+
+def test_empty_outboxes_are_not_polled_until_they_have_a_record():
+    busy, idle = outbox(), outbox()
+    shares = ByteShares([(idle, 1.0), (busy, 1.0)])
+    for seq in range(1, 10):
+        busy.offer(Mock(epoch=1, seq=seq, values=(0,)), "busy")
+        assert shares.take().outbox is busy
+        assert shares.take() is None
+    assert idle.takes == 1
+    idle.offer(Mock(epoch=1, seq=10, values=(0,)), "idle")
+    entry = shares.take()
+    assert entry.outbox is idle
+    assert shares.take() is None
+    takes = idle.takes
+    idle.requeue(entry)
+    shares.take()
+    assert idle.takes == takes + 1
+
+
+def test_outbox_in_two_queues_wakes_both():
+    shared = outbox()
+    first, second = (ByteShares([(shared, 1.0), (outbox(), 1.0)]) for _ in range(2))
+    assert first.take() is second.take() is None
+    for seq, shares in enumerate((first, second), 1):
+        shared.offer(Mock(epoch=1, seq=seq, values=(0,)), "shared")
+        assert shares.take().outbox is shared

@@ -12,6 +12,7 @@ from gateway.config.site import Site
 from gateway.config.tag import has_alarm
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, uplink_source
 from gateway.core.errors import Problem
+from gateway.core.tag_index import TagIndex
 from gateway.features.alarms.config import alarms_section
 from gateway.features.alarms.notifications.config import NotifySpec, Recipient
 from gateway.pipeline.translate.match import Match
@@ -24,12 +25,12 @@ class AlarmFilter:
 
     def __init__(self, recipient: Recipient) -> None:
         self.min_priority: Final = AlarmPriority[recipient.priority.upper()]
-        self._match: Final = Match(recipient.match)
+        self.match: Final = Match(recipient.match)
 
     def covers(self, source: str) -> bool:
         """Return whether `match` covers a `device/tag` or a device."""
         device, _, tag = source.partition("/")
-        return self._match.covers(device, tag)
+        return self.match.covers(device, tag)
 
     def accepts(self, source: str, priority: AlarmPriority) -> bool:
         """Return whether the recipient is notified of an alarm with this source and priority."""
@@ -51,24 +52,46 @@ class _Alarm(NamedTuple):
     priority: AlarmPriority
 
 
+class _AlarmIndex:
+    """Alarms, indexed by the device and tag of their source."""
+
+    def __init__(self, alarms: Iterable[_Alarm]) -> None:
+        by_device: dict[str, list[_Alarm]] = {}
+        for alarm in alarms:
+            by_device.setdefault(alarm.source.partition("/")[0], []).append(alarm)
+        self._groups: Final = list(by_device.values())
+        self._index: Final = TagIndex(
+            by_device.items(), names_of=lambda group: (alarm.source.partition("/")[2] for alarm in group)
+        )
+
+    def covered_by(self, alarm_filter: AlarmFilter) -> list[_Alarm]:
+        """Return the alarms that the filter's `match` covers."""
+        selected = self._index.select(alarm_filter.match.patterns)
+        return [self._groups[group][column] for group, columns in selected for column in columns]
+
+    def accepted_by(self, alarm_filter: AlarmFilter) -> list[_Alarm]:
+        """Return the alarms that the filter accepts."""
+        return [
+            alarm for alarm in self.covered_by(alarm_filter) if alarm.priority >= alarm_filter.min_priority
+        ]
+
+
 def coverage_of(site: Site, fault_sources: Iterable[str]) -> Coverage:
     """Compute the coverage of a site with a `notify` section. For `fault_sources`, see `FaultSources`."""
     notify = site.section(NotifySpec)
     assert notify is not None
     filters = {name: AlarmFilter(recipient) for name, recipient in notify.to.items()}
     alarms = list(_configured_alarms(site))
-    accepted = {
-        name: [alarm for alarm in alarms if alarm_filter.accepts(alarm.source, alarm.priority)]
-        for name, alarm_filter in filters.items()
-    }
+    index = _AlarmIndex(alarms)
+    accepted = {name: index.accepted_by(alarm_filter) for name, alarm_filter in filters.items()}
     reached = set().union(*accepted.values())
     missed = [alarm for alarm in alarms if alarm not in reached]
-    reported = list(_reported_alarms(site, fault_sources))
+    missed_index, reported = _AlarmIndex(missed), _AlarmIndex(_reported_alarms(site, fault_sources))
     unmatched = {
         name: problem
         for name, alarm_filter in filters.items()
         if not accepted[name]
-        and (problem := _unmatched_warning(name, alarm_filter, missed, reported)) is not None
+        and (problem := _unmatched_warning(name, alarm_filter, missed_index, reported)) is not None
     }
     # Of the system alarms, only this one means that data has stopped and is below the default `priority`.
     uplinks = [_Alarm(uplink_source(name), "line down", AlarmPriority.MEDIUM) for name in site.uplinks]
@@ -106,21 +129,21 @@ def _reported_alarms(site: Site, fault_sources: Iterable[str]) -> Iterator[_Alar
 
 
 def _unmatched_warning(
-    name: str, alarm_filter: AlarmFilter, missed: Sequence[_Alarm], reported: Sequence[_Alarm]
+    name: str, alarm_filter: AlarmFilter, missed: _AlarmIndex, reported: _AlarmIndex
 ) -> Problem | None:
     """Return a warning about a recipient that gets no configured alarm.
 
     Return None if it is plausibly meant for system alarms or device faults.
     """
     path, least = ("notify", "to", name), alarm_filter.min_priority.name.lower()
-    below = [alarm for alarm in missed if alarm_filter.covers(alarm.source)]
+    below = missed.covered_by(alarm_filter)
     if below:
         highest = max(alarm.priority for alarm in below).name.lower()
         description = f"recipient {name} with priority {least}, which matches no alarm of a tag or device"
         return Problem(
             (*path, "priority"), description, f"priority: {highest}, or alarms with priority: {least}"
         )
-    if any(alarm_filter.accepts(alarm.source, alarm.priority) for alarm in reported):
+    if reported.accepted_by(alarm_filter):
         return None
     description = f"recipient {name}, which matches no alarm"
     return Problem(
@@ -130,8 +153,9 @@ def _unmatched_warning(
 
 def _unreachable(missed: Sequence[_Alarm], filters: Sequence[AlarmFilter]) -> Iterator[Problem]:
     groups: dict[tuple[AlarmPriority, bool], list[str]] = {}
+    covered = set[_Alarm]().union(*map(_AlarmIndex(missed).covered_by, filters))
     for alarm in missed:
-        is_covered = any(alarm_filter.covers(alarm.source) for alarm_filter in filters)
+        is_covered = alarm in covered
         groups.setdefault((alarm.priority, is_covered), []).append(f"{alarm.source}:{alarm.condition}")
     for (priority, is_covered), names in sorted(groups.items(), reverse=True):
         priority_name, more = priority.name.lower(), len(names) - _NAMES_SHOWN
