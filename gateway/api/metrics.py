@@ -377,6 +377,14 @@ def _history_families(history: HistoryStatus) -> Iterator[Family]:
         "History deleted early because the disk was full",
         history.gave_way_bytes_total,
     )
+    yield _gauge(
+        "gateway_history_compacted_bytes", "History whose values are stored by tag", history.compacted_bytes
+    )
+    yield _gauge(
+        "gateway_history_aggregates_bytes",
+        "History of which only hourly aggregates are kept",
+        history.aggregates_bytes,
+    )
 
 
 def _info(status: Status) -> Family:

@@ -73,6 +73,9 @@ def print_wear(
         )
     packed = f"compressed to {min(usual.packed, worst.packed):.0%}" if worst.packed < 1 else "not compressed"
     guess = "" if card.endurance_bytes else f", estimated as {FULL_WRITES} times its size (--endurance)"
+    if worst.compaction_bytes_per_day:
+        written = _estimated_size(worst.compaction_bytes_per_day)
+        _print_note(console, f"The disk writes include up to {written} per day for compacting the history.")
     _print_note(
         console,
         f"There are {worst.commits_per_s:.3g} commits per second, and each rewrites a page of {PAGE_BYTES} "

@@ -35,7 +35,7 @@ class HistorySection(Model):
     compact: bool = Field(
         True,
         description="Whether delivered values are rewritten by tag, which saves space and makes trends "
-        "fast. Version 0.2.0 and `gateway journal dump` cannot read rewritten values.",
+        "fast. Version 0.2.0 cannot read rewritten values.",
     )
     # Limit (Journal): Size of the journal, including its history.
     # Beyond: The oldest history is deleted. Undelivered values have priority.

@@ -118,6 +118,8 @@ class HistoryResource:
         except HistoryQueryError as error:
             raise ApiError(400, str(error), field=str(error).partition(":")[0]) from None
         page = await self._query(history_query)
+        if (widened := page.widened) is not None and widened.every_ns:  # only hourly aggregates are left
+            begin_ms, end_ms, step = widened.from_ns // _MS, widened.to_ns // _MS, widened.every_ns // _MS
         steps = -((begin_ms - end_ms) // step)
         columns = HistoryColumns(
             from_=begin_ms,

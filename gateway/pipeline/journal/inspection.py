@@ -6,7 +6,8 @@ tail, and files that are deleted meanwhile are skipped.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import itertools
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -20,8 +21,10 @@ from gateway.disk.record import Damage, Position
 from gateway.disk.recovery import scan, superseded_segments
 from gateway.disk.segment import HEADER_BYTES, Segment, parse_name, read_footer, read_header
 from gateway.pipeline.journal.codec import CursorsRecord, Layouts
-from gateway.pipeline.journal.history import RecoveredState
+from gateway.pipeline.journal.columnar.records import columnar_records
+from gateway.pipeline.journal.history import RecoveredState, is_columnar
 from gateway.pipeline.journal.inventory import MissingRange
+from gateway.pipeline.journal.lane_index import LaneIndex
 from gateway.pipeline.journal.lane_inventory import LaneInventory
 from gateway.pipeline.journal.reader import Reader, Record
 
@@ -67,18 +70,46 @@ class LaneView(msgspec.Struct):
         if self.torn is not None:
             reported.add((self.torn.segment, self.torn.offset))
 
-        def report(_segment: str, damage: Damage) -> None:
+        def report(damage: Damage) -> None:
             if (damage.segment, damage.offset) not in reported:
                 self.damage.append(damage)
+                if is_compacted:  # its records are read more than once
+                    reported.add((damage.segment, damage.offset))
 
-        reader = Reader(
-            self, filesystem=filesystem, layouts=Layouts(), after=after, cursor=None, report=report
-        )
+        for is_compacted, segments in itertools.groupby(self.files, is_columnar):
+            part = msgspec.structs.replace(self, files=list(segments))
+            read = _compacted_records if is_compacted else _row_records
+            yield from read(part, filesystem, after, report)
+
+
+def _row_records(
+    view: LaneView, filesystem: FileSystem, after: Position, report: Callable[[Damage], None]
+) -> Iterator[Record]:
+    reader = Reader(
+        view, filesystem=filesystem, layouts=Layouts(), after=after, cursor=None,
+        report=lambda _, damage: report(damage),
+    )  # fmt: skip
+    try:
+        while not reader.is_at_end:
+            yield from reader.read(_READ_BYTES)
+    finally:
+        reader.close()
+
+
+def _compacted_records(
+    view: LaneView, filesystem: FileSystem, after: Position, report: Callable[[Damage], None]
+) -> Iterator[Record]:
+    for segment in (segment for segment in view.files if segment.last > after):
+        index = LaneIndex().for_segment(segment)
+        assert index is not None
+        # A row reader finds no values here, but verifies every checksum, including those of the aggregates.
+        yield from _row_records(msgspec.structs.replace(view, files=[segment]), filesystem, after, report)
         try:
-            while not reader.is_at_end:
-                yield from reader.read(_READ_BYTES)
-        finally:
-            reader.close()
+            yield from columnar_records(filesystem, segment, index, after, report)
+        except FileNotFoundError:  # a running gateway has deleted or rewritten it
+            continue
+        except OSError as error:
+            raise StorageError(f"{segment.path}: cannot read: {error.strerror}") from error
 
 
 def journal_directory(directory: Path) -> Path:

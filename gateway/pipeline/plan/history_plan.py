@@ -51,6 +51,8 @@ def history_lines(compiled: Compiled) -> list[str]:
     retention = (
         f"retained for {duration_text(history.keep_ns)} of running time, up to {size(history.max_bytes)}"
     )
+    if history.aggregates_keep_ns:
+        retention += f"; hourly aggregates for {duration_text(history.aggregates_keep_ns)}"
     return [
         f"history: {coverage}, {retention}",
         (

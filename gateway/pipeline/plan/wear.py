@@ -32,11 +32,16 @@ from gateway.pipeline.plan.subscriptions import (
     subscriptions_of,
     to_report_policy,
 )
+from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 
 PAGE_BYTES: Final = 4096  # each commit writes whole pages and rewrites the page it starts in
 DAY_S: Final = 86_400
 SAVES_PER_S: Final = 1.0  # cursor saves per second in a lane that is delivering
 PRECISE_SAVES_PER_S: Final = 5.0  # the same, if the lane's consumers include server clients
+# Sizes in a columnar segment, measured on random walks. Values with noise in all digits take up to 8 bytes.
+COMPACTED_VALUE_BYTES: Final = 1.5
+COMPACTED_RECORD_BYTES: Final = 6.0
+COMPACTION_PASSES: Final = 2  # each value is converted, and later merged into a larger file
 SAMPLE_RECORDS_MAX: Final = 500
 SEGMENT_S_MAX: Final = 3600.0  # maximum segment age; each new segment repeats the layout definitions
 
@@ -67,6 +72,7 @@ class Wear(msgspec.Struct, frozen=True, kw_only=True):
     packed: float  # compressed size divided by uncompressed size
     bytes_per_day: float  # journal growth, before any deletion
     disk_bytes_per_day: float  # bytes written to the disk, in whole pages
+    compaction_bytes_per_day: float = 0.0  # the part of it that compacts the history
 
 
 def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
@@ -77,8 +83,9 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
     site, layouts = compiled.site, compiled.layouts
     periods_ns = periods_of(compiled, costs)
     streams: list[tuple[str, Stream, int, int]] = []
+    indexed = IndexedLayouts(layouts)
     for subscription in subscriptions_of(site):
-        columns = columns_of(subscription, layouts)
+        columns = columns_of(subscription, indexed)
         for priority in LANES:
             is_spilled = priority is Priority.NORMAL and is_spilling(subscription.buffer)
             lane = Priority.SPILLED if is_spilled else priority
@@ -103,7 +110,8 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
             ("history", stream, min(history.max_bytes, lane_bytes(site, stream.lane)), history.keep_ns)
         )
     stream_costs: list[StreamCost] = []
-    commits = grows = pages = uncompressed = packed = 0.0
+    commits = grows = pages = uncompressed = packed = compaction = 0.0
+    is_compacted = site.journal.history is not None and site.journal.history.compact
     for lane in (*LANES, Priority.SPILLED):
         lane_streams = [entry for entry in streams if entry[1].lane is lane and entry[1].columns]
         flows = [flow for _name, stream, *_ in lane_streams for flow in flows_of(stream, periods_ns, share)]
@@ -112,12 +120,17 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
             commits += estimate.commits_per_s
             grows += estimate.bytes_per_s
             pages += estimate.bytes_per_s + estimate.commits_per_s * PAGE_BYTES
+        compacted_per_s = (
+            _compacted_bytes_per_s(flows) if is_compacted and lane is not Priority.SPILLED else 0.0
+        )
+        compaction += compacted_per_s * COMPACTION_PASSES
         uncompressed += estimate.uncompressed_per_s
         packed += estimate.records_per_s_bytes
         for name, stream, limit, max_age_ns in lane_streams:
             records = sum(flow.per_s for flow in flows if flow.stream is stream)
             size = estimate.byte_rate(stream)
-            fills_s = limit / estimate.records_per_s_bytes if estimate.records_per_s_bytes else None
+            stored_per_s = (name == "history" and compacted_per_s) or estimate.records_per_s_bytes
+            fills_s = limit / stored_per_s if stored_per_s else None
             stream_costs.append(
                 StreamCost(
                     name=name,
@@ -135,7 +148,15 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
         commits_per_s=commits,
         packed=packed / uncompressed if uncompressed else 1.0,
         bytes_per_day=grows * DAY_S,
-        disk_bytes_per_day=pages * DAY_S,
+        disk_bytes_per_day=(pages + compaction) * DAY_S,
+        compaction_bytes_per_day=compaction * DAY_S,
+    )
+
+
+def _compacted_bytes_per_s(flows: list[Flow]) -> float:
+    """Return the rate at which a lane's columnar history grows, if no two rules record the same value."""
+    return sum(
+        flow.per_s * (COMPACTED_RECORD_BYTES + len(flow.columns) * COMPACTED_VALUE_BYTES) for flow in flows
     )
 
 

@@ -213,4 +213,8 @@ def history_status(stats: RetentionStats | None) -> HistoryStatus | None:
         oldest=None if stats.oldest_ns is None else rfc3339(stats.oldest_ns),
         deleted_bytes_total=stats.deleted_bytes,
         gave_way_bytes_total=stats.gave_way_bytes,
+        compacted_bytes=stats.compacted_bytes,
+        aggregates_bytes=stats.aggregates_bytes,
+        values_from=None if stats.values_from_ns is None else rfc3339(stats.values_from_ns),
+        compaction_error=stats.compaction_error,
     )

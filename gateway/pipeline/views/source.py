@@ -189,6 +189,10 @@ class HistoryStatus(msgspec.Struct, frozen=True, kw_only=True):
     oldest: str | None = None  # gateway time of the oldest retained record; null while all records are recent
     deleted_bytes_total: int = 0
     gave_way_bytes_total: int = 0  # bytes deleted early because the disk was full
+    compacted_bytes: int = 0  # the part of `size_bytes` whose values are stored by tag
+    aggregates_bytes: int = 0  # the part that has only hourly aggregates
+    values_from: str | None = None  # only aggregates are kept before this time; null if there are none
+    compaction_error: str = ""  # why the last attempt to compact failed
 
 
 class JournalStatus(msgspec.Struct, frozen=True, kw_only=True):

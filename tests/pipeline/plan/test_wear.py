@@ -140,3 +140,11 @@ def test_invalid_options_are_rejected(tmp_path: Path, options: tuple[str, str]) 
     result = CliRunner().invoke(cli, ["plan", str(config(tmp_path)), *options])
     assert result.exit_code == 2
     assert "expected" in result.output
+
+
+def test_compaction_counts_as_disk_writes(tmp_path: Path) -> None:
+    without, estimate = (cost(tmp_path, journal={"history": {"compact": is_on}}) for is_on in (False, True))
+    assert without.compaction_bytes_per_day == 0
+    assert estimate.compaction_bytes_per_day > 2 * TAGS * DAY_S * estimate.streams[0].records_per_s
+    extra = estimate.disk_bytes_per_day - without.disk_bytes_per_day
+    assert extra == pytest.approx(estimate.compaction_bytes_per_day)

@@ -140,6 +140,7 @@ def _merge(
             reader = ColumnarReader(file, segment, index.columnar, decompressor)
             directory = reader.directory()
             writer.gaps += directory.gaps
+            writer.origins |= reader.origins(directory)
             for layout in directory.layouts:
                 layouts.setdefault(layout.digest, []).append((reader, layout))
         shared = _interleaved_layouts(layouts)

@@ -58,6 +58,7 @@ class SlabHeader(msgspec.Struct, array_like=True, frozen=True):
     received_ns: PackedIntegers
     clock_offsets_ns: PackedIntegers  # received minus monotonic time, which hardly varies
     flags: PackedIntegers
+    origins: PackedIntegers
     blocks: list[tuple[int, Extent]]  # the highest column of each block, ascending
     last_block: dict[int, msgspec.Raw]  # stored inline, so that a small slab takes one read
 
@@ -94,8 +95,16 @@ class StoredGap(msgspec.Struct, array_like=True, frozen=True, gc=False):
     to_ns: int
 
 
+class Origin(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """The rule and configuration that a record was written for."""
+
+    stream: str
+    config_version: str
+
+
 class Directory(msgspec.Struct, array_like=True, frozen=True):
     """The contents of a columnar segment. It is stored twice."""
 
     layouts: list[LayoutEntry]
     gaps: list[StoredGap]
+    origins: Extent  # of a dict[int, Origin], which queries do not need

@@ -20,6 +20,7 @@ from gateway.pipeline.journal.columnar.file_format import (
     Directory,
     Extent,
     LayoutEntry,
+    Origin,
     SlabEntry,
     SlabHeader,
     StoredColumn,
@@ -77,6 +78,10 @@ class ColumnarReader:
             except DamagedRecordError as error:
                 self.damage.append(error.damage)
         return _decode_directory(self.read(last))
+
+    def origins(self, directory: Directory) -> dict[int, Origin]:
+        """Return the rule and configuration for each value of `Records.origins`."""
+        return msgspec.msgpack.decode(self.read(directory.origins), type=dict[int, Origin])
 
     def slab(self, extent: Extent, numbers: Iterable[int] | None = None) -> Slab:
         """Return a slab with those of the columns `numbers` that have samples; by default with all."""

@@ -14,7 +14,14 @@ from gateway.disk.record import Position
 from gateway.disk.segment import HEADER_BYTES, Segment, encode_footer, encode_header
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.codec import RecordType, SegmentMetadata
-from gateway.pipeline.journal.columnar.file_format import Directory, Extent, LayoutEntry, SlabEntry, StoredGap
+from gateway.pipeline.journal.columnar.file_format import (
+    Directory,
+    Extent,
+    LayoutEntry,
+    Origin,
+    SlabEntry,
+    StoredGap,
+)
 from gateway.pipeline.journal.columnar.runs import find_breaks, outline_of
 from gateway.pipeline.journal.columnar.slab import Slab
 from gateway.pipeline.journal.columnar.slab_codec import pack_column, pack_header
@@ -42,6 +49,7 @@ class ColumnarWriter:
         """`stage` decides whether values, their hourly aggregates or both are written."""
         self.count = 0  # samples written
         self.gaps: list[StoredGap] = []
+        self.origins: dict[int, Origin] = {}
         self.times: Span = NO_TIME  # lowest and highest timestamp written
         self._file = file
         self._segment = segment
@@ -93,7 +101,7 @@ class ColumnarWriter:
             LayoutEntry(digest, devices, definition, msgspec.Raw(_encode(slabs)))
             for digest, (devices, definition, slabs) in self._layouts.items()
         ]
-        data = _encode(Directory(layouts, self.gaps))
+        data = _encode(Directory(layouts, self.gaps, self._add(_encode(self.origins))))
         return self._add(data), self._add(data)
 
     def finish(self, metadata: SegmentMetadata) -> None:

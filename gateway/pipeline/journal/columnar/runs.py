@@ -57,7 +57,7 @@ def _is_one_run(column: Column) -> bool:
 
 
 def _breaks(slab: Slab, column: Column) -> Iterator[int]:
-    epochs, _, received, monotonic, _ = slab.records.lists()
+    epochs, _, received, monotonic, *_ = slab.records.lists()
     # Samples that were read together with the first or last one may be repeated in a neighbouring slab.
     edges = {monotonic[column.records[0]], monotonic[column.records[-1]]} - {0}
     latest_ns, last_kind, last, was_gateway_time = LONG_AGO_NS, _ALONE, 0, False

@@ -16,7 +16,7 @@ from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, GOOD, SPAN_START, Quali
 from gateway.core.samples import Sample
 from gateway.disk.record import Entry, Position
 from gateway.pipeline.journal.boots import Boots, corrected_quality
-from gateway.pipeline.journal.codec import StoredBatch
+from gateway.pipeline.journal.codec import LAYOUT_ID_BYTES, StoredBatch
 from gateway.pipeline.journal.span_summary import Elided
 
 # Flags of a record
@@ -43,10 +43,11 @@ class Records(msgspec.Struct):
     received_ns: list[int] = []
     monotonic_ns: list[int] = []
     flags: list[int] = []
+    origins: list[int] = []  # see `origin_of`
 
     def lists(self) -> tuple[list[int], ...]:
         """Return all fields in order."""
-        return self.epochs, self.seqs, self.received_ns, self.monotonic_ns, self.flags
+        return self.epochs, self.seqs, self.received_ns, self.monotonic_ns, self.flags, self.origins
 
     def position(self, record: int) -> Position:
         """Return a record's position in the lane."""
@@ -100,6 +101,7 @@ class Slab:
         records.received_ns.append(entry.time_ns)
         records.monotonic_ns.append(batch.monotonic_ns)
         records.flags.append(_flags(batch))
+        records.origins.append(origin_of(entry))
         may_repeat = batch.monotonic_ns and (epoch, batch.monotonic_ns) <= self._latest
         self._latest = max(self._latest, (epoch, batch.monotonic_ns))
         numbers = range(len(batch.values)) if batch.columns is None else batch.columns
@@ -166,7 +168,7 @@ class Slab:
     def samples(self, number: int, point: Point, indexes: Iterable[int]) -> list[Sample]:
         """Return some samples of a column."""
         column = self.columns[number]
-        epochs, seqs, received_ns, monotonic_ns, flags = self.records.lists()
+        epochs, seqs, received_ns, monotonic_ns, flags, _ = self.records.lists()
         samples = []
         for index in indexes:
             record = column.records[index]
@@ -211,6 +213,11 @@ class Slab:
                 for record, details in zip(column.records, column.details, strict=True)
             ]
         return bool(shifts)
+
+
+def origin_of(entry: Entry) -> int:
+    """Return a number for a record's stream and layout ID, which identify its rule and configuration."""
+    return entry.stream << 32 | int.from_bytes(entry.body[:LAYOUT_ID_BYTES], "little")
 
 
 def _corrected(details: Details, flags: int, by_ns: int) -> Details:

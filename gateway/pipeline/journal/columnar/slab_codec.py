@@ -34,6 +34,7 @@ def pack_header(
         received_ns=pack_integers(records.received_ns),
         clock_offsets_ns=pack_integers(offsets),
         flags=pack_integers(records.flags),
+        origins=pack_integers(records.origins),
         blocks=blocks,
         last_block=last_block,
     )
@@ -49,6 +50,7 @@ def unpack_records(header: SlabHeader) -> Records:
         received,
         list(map(sub, received, unpack_integers(header.clock_offsets_ns, count))),
         unpack_integers(header.flags, count),
+        unpack_integers(header.origins, count),
     )
 
 

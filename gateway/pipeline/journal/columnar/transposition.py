@@ -15,9 +15,9 @@ from gateway.disk.segment import Segment
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.codec import RecordType, StoredBatch
-from gateway.pipeline.journal.columnar.file_format import StoredGap
+from gateway.pipeline.journal.columnar.file_format import Origin, StoredGap
 from gateway.pipeline.journal.columnar.file_writer import ColumnarWriter
-from gateway.pipeline.journal.columnar.slab import Slab
+from gateway.pipeline.journal.columnar.slab import Slab, origin_of
 
 MEMORY_BYTES_MAX: Final = 64 << 20  # the collected slabs are written when their estimated size reaches this
 _SAMPLE_BYTES: Final = 40
@@ -42,7 +42,10 @@ class Transposition:
         self._boots = boots
         self._report = report
         self._check_cancelled = check_cancelled
-        self._layouts: dict[bytes, tuple[bytes, int]] = {}  # layout ID → digest, number of points
+        self._layouts: dict[
+            bytes, tuple[bytes, int, str]
+        ] = {}  # by ID: digest, points, configuration version
+        self._streams: dict[int, str] = {}
         self._slabs: dict[bytes, Slab] = {}  # by digest
         self._memory_bytes = 0
         self._last_ns = 0  # gateway time of the last record
@@ -58,13 +61,17 @@ class Transposition:
                 self._add(entry, segment)
             elif entry.type == RecordType.LAYOUT:
                 self._define(entry)
+            elif entry.type == RecordType.STREAM:
+                name = entry.body.decode(errors="replace")
+                self._streams[codec.stream_tag(name)] = name
         self._close_gap(None, self._last_ns)
         self._flush()
 
     def _define(self, entry: Entry) -> None:
         try:
-            layout_id, content, _ = codec.decode_definition(entry.body)
-            self._layouts[layout_id] = self._writer.add_layout(content), len(codec.layout_names(content))
+            layout_id, content, version = codec.decode_definition(entry.body)
+            size = len(codec.layout_names(content))
+            self._layouts[layout_id] = self._writer.add_layout(content), size, version
         except (msgspec.DecodeError, ValueError):
             return  # each record with this layout is reported
 
@@ -73,7 +80,7 @@ class Transposition:
         if layout is None:
             self._unreadable(entry, segment, "the definition of its layout is damaged")
             return
-        digest, size = layout
+        digest, size, version = layout
         try:
             batch = codec.decode_stored_batch(entry.body)
         except (msgspec.DecodeError, ValueError) as error:
@@ -83,6 +90,8 @@ class Transposition:
         if slab is None:
             slab = self._slabs[digest] = Slab()
             self._memory_bytes += size * _COLUMN_BYTES
+        if (origin := origin_of(entry)) not in self._writer.origins:
+            self._writer.origins[origin] = Origin(self._streams.get(entry.stream, ""), version)
         slab.add_batch(entry, batch)
         self._memory_bytes += _estimated_bytes(entry, batch)
         if self._memory_bytes >= MEMORY_BYTES_MAX:

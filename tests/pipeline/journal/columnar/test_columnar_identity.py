@@ -7,10 +7,12 @@ import random
 import msgspec
 import pytest
 
+from gateway.cli.journal import as_object
 from gateway.core.time_functions import FunctionCall
 from gateway.pipeline.journal import segment_index
-from gateway.pipeline.journal.columnar import file_writer, policy, scan, transposition
+from gateway.pipeline.journal.columnar import file_writer, policy, records, scan, transposition
 from gateway.pipeline.journal.historian import RunningEpoch
+from gateway.pipeline.journal.inspection import inspect_journal
 from gateway.pipeline.journal.segment_index import Stage
 from tests.pipeline.journal.columnar.compacting import (
     HOUR_NS,
@@ -22,6 +24,7 @@ from tests.pipeline.journal.columnar.compacting import (
     exactly,
     record_plant,
 )
+from tests.pipeline.journal.support import JOURNAL_DIR
 
 SEEDS = [*range(5), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(5, 60))]
 
@@ -89,6 +92,22 @@ def test_hourly_results_are_identical_after_the_values_have_expired(seed):
     site.compact()
     assert set(site.stages()[:-1]) == {Stage.AGGREGATES}
     assert [exactly(site.rows(**query)) for query in asked] == before
+
+
+def test_journal_dump_is_identical_before_and_after_compaction(monkeypatch):
+    monkeypatch.setattr(records, "WINDOW_SAMPLES", 500)
+    site = Site()
+    record_plant(site, 3, oddities=0.2, without=["duplicate", "unsynchronised"])
+
+    def dump(after):
+        view = next(view for view in inspect_journal(JOURNAL_DIR, site.disk) if view.files)
+        return exactly([as_object(view.name, record) for record in view.records(site.disk, after=after)])
+
+    before = dump((0, 0)), dump((1, 50))
+    site.compact(3)
+    assert site.stages()[0] is not None
+    assert len(before[0]) > len(before[1]) > 500
+    assert (dump((0, 0)), dump((1, 50))) == before
 
 
 def test_times_are_corrected_if_the_clock_is_synchronised_after_compaction():
