@@ -25,11 +25,13 @@ from gateway.config.models import Device
 from gateway.config.repeat import array_fault, expand_tags
 from gateway.config.scalars import choice, did_you_mean, format_value
 from gateway.config.site import DeviceSpec, ScanClass, TagSpec
+from gateway.config.table_specs import TableSpecs
 from gateway.config.tag import Tag
+from gateway.config.tag_spec import point_of
+from gateway.config.tag_tables import TagTable
 from gateway.config.tree import FilePosition, Key, Mapping, Node, is_null, merge_nodes, to_python, without
 from gateway.config.values import NAME_EXPECTED, is_name
 from gateway.config.virtual import VirtualDevice, VirtualTag, as_virtual, keys_of
-from gateway.core.point import DESCRIPTION, Point
 
 MERGED_KEYS: Final = ("use", "defaults", "tags")
 WITHOUT_LINK: Final = ""
@@ -84,6 +86,8 @@ class Devices:
         )  # ids of nodes under `defaults`; the tree keeps the nodes alive
         self._driver_keys: dict[str, frozenset[str]] = {}
         self._shared_key_sets: dict[frozenset[str], set[str]] = {}
+        self._table_specs = TableSpecs()
+        self._table_devices: set[Key] = set()  # devices whose specs were built from a table, without a tree
         self.specs: dict[str, DeviceSpec] = {}
         self.effective = Mapping(self._section.place)
         templates = _mapping(root.items.get("templates"))
@@ -152,7 +156,12 @@ class Devices:
         names = set(self._site_attributes)
         seen = set[int]()  # ids of tag mappings already visited; devices can share those of a template
         for device, node in self.effective.items.items():
-            if device in self._reused_devices and (spec := self.specs.get(str(device))) is not None:
+            spec = self.specs.get(str(device))
+            if spec is not None and device in self._table_devices:
+                written = _mapping(self._section.items[device])
+                nodes += _tag_of_each_shape(written.items["tags"], _mapping(written.items.get("defaults")))
+                continue
+            if spec is not None and device in self._reused_devices:
                 names.update(*(tag.model.attributes for tag in spec.tags.values() if tag.model.attributes))
                 continue
             tags = _mapping(_mapping(node).items.get("tags")).items
@@ -216,8 +225,12 @@ class Devices:
             settings = merge_nodes(without(self._errors.templates[template], *MERGED_KEYS), settings)
         previous = self._known.find(name, node, template)
         tags: Mapping = LazyMapping(node.place, partial(self._tags, node, template))
+        table = node.items.get("tags") if template is None else None
         if previous is None:
-            tags = self._tags(node, template)
+            if isinstance(table, TagTable):
+                tags = LazyMapping(table.place, partial(_with_defaults, self._part(node, "defaults"), table))
+            else:
+                tags = self._tags(node, template)
             self._known.record(name, node)
         effective = without(settings)
         effective.put("tags", node.places.get("tags", position), tags)
@@ -240,14 +253,16 @@ class Devices:
             specs = previous.tags
             self._reused_devices.add(name)
         else:
-            specs = self._tag_specs(name, link.driver, tags, template)
-            self._has_all_tags &= len(specs) == len(tags.items)
+            specs = self._specs_of_table(name, link.driver, node, table)
+            if not specs:
+                specs = self._tag_specs(name, link.driver, tags, template)
+                self._has_all_tags &= len(specs) == len(tags.items)
             if name in self._discovered.awaited:
                 expected = "a running gateway: it discovers them when the device first responds"
                 self._errors.warn(
                     (position, f"device {name}, whose tags have not been discovered yet", expected)
                 )
-            elif not tags.items:
+            elif not specs and not tags.items:
                 self._errors.warn((position, f"device {name} without tags", "tags:, or use: with a template"))
         if model is None or errors or not link.is_sound:
             return
@@ -338,6 +353,24 @@ class Devices:
                 tags.put(key, device_tags.places[key], _apply_defaults(all_defaults, child))
         return tags
 
+    def _specs_of_table(
+        self, device: str, driver: str, node: Mapping, table: Node | None
+    ) -> MappingOf[str, TagSpec]:
+        """Return the specs of a device whose tags are a table without errors, otherwise an empty mapping."""
+        if not isinstance(table, TagTable):
+            return {}
+        specs = self._table_specs.build(
+            table,
+            device=device,
+            driver=driver,
+            defaults=self._part(node, "defaults"),
+            validate=lambda tag: self._validate_tag(driver, tag, tag.place)[0],
+        )
+        if specs is None:
+            return {}
+        self._table_devices.add(device)
+        return specs
+
     def _tag_specs(
         self, device: str, driver: str, tags: Mapping, template: str | None
     ) -> MappingOf[str, TagSpec]:
@@ -371,7 +404,7 @@ class Devices:
             if key in of_template and of_template[key][1] is node:
                 specs[str(key)] = self._spec_of_template(driver, str(key), node, model)
             else:
-                specs[str(key)] = TagSpec(name=str(key), model=model, point=_point(device, str(key), model))
+                specs[str(key)] = TagSpec(name=str(key), model=model, point=point_of(device, str(key), model))
         if template is None:
             return specs
         template_tags = TemplateTags(specs)
@@ -384,7 +417,7 @@ class Devices:
         """Return the cached spec of a template's tag, shared by all devices that do not override it."""
         key = driver, name, id(node)
         if key not in self._specs_of_templates:
-            self._specs_of_templates[key] = TagSpec(name=name, model=model, point=_point("", name, model))
+            self._specs_of_templates[key] = TagSpec(name=name, model=model, point=point_of("", name, model))
         return self._specs_of_templates[key]
 
     def _check_tag(self, driver: str, node: Node, position: FilePosition) -> _Checked:
@@ -392,8 +425,12 @@ class Devices:
 
         Results are cached per node, so template tags are validated once.
         """
-        if (cached := self._checked.get((driver, id(node)))) is not None:
-            return cached
+        key = driver, id(node)
+        if key not in self._checked:
+            self._checked[key] = self._validate_tag(driver, node, position)
+        return self._checked[key]
+
+    def _validate_tag(self, driver: str, node: Node, position: FilePosition) -> _Checked:
         virtual = as_virtual(node, self._default_node_ids, driver_keys=self._allowed_tag_keys(driver))
         model: Tag | None
         if virtual is not None:
@@ -409,9 +446,7 @@ class Devices:
             keys = frozenset(model.model_fields_set)
             shared_keys = self._shared_key_sets.setdefault(keys, model.model_fields_set)
             object.__setattr__(model, "__pydantic_fields_set__", shared_keys)
-        checked = None if errors else model, errors, node
-        self._checked[driver, id(node)] = checked
-        return checked
+        return None if errors else model, errors, node
 
     def _no_scan_class(self, name: str, position: FilePosition) -> ErrorEntry:
         return position, f"no scan class '{name}'", choice(name, self._scans)
@@ -444,6 +479,19 @@ def _apply_defaults(defaults: Mapping, tag: Node) -> Node:
     return merge_nodes(defaults, tag) if isinstance(tag, Mapping) and defaults.items else tag
 
 
+def _with_defaults(defaults: Mapping, table: Mapping) -> Mapping:
+    tags = Mapping(table.place)
+    for key, tag in table.items.items():
+        tags.put(key, table.places[key], _apply_defaults(defaults, tag))
+    return tags
+
+
+def _tag_of_each_shape(table: Node, defaults: Mapping) -> list[Node]:
+    """Return one tag of each shape in a table, which covers all attribute names of its tags."""
+    assert isinstance(table, TagTable)
+    return [_apply_defaults(defaults, shape.node) for shape in set(table.shapes)]
+
+
 def _attributes(model: Device, link: str, template: str | None) -> dict[str, str]:
     attributes: dict[str, Any] = {**model.attributes, **({"link": link} if link else {})}
     if template is not None:
@@ -451,23 +499,3 @@ def _attributes(model: Device, link: str, template: str | None) -> dict[str, str
     if station := model.station():
         attributes["unit"] = station
     return attributes
-
-
-def _point(device: str, name: str, tag: Tag) -> Point:
-    low, high = tag.range if tag.range is not None else (None, None)
-    attributes = {**tag.attributes, DESCRIPTION: tag.description} if tag.description else tag.attributes
-    return Point(
-        device=device,
-        tag=name,
-        type=tag.point_type(),
-        unit=tag.unit or (tag.convert.to if tag.convert is not None else ""),
-        low=low,
-        high=high,
-        writable=tag.write is not None,
-        deadband=tag.deadband.absolute,
-        deadband_percent=tag.deadband.percent,
-        priority=tag.lane(),
-        labels=tuple(tag.labels.items()),
-        flags=tuple(tag.flags.items()),
-        attributes=tuple(attributes.items()),
-    )

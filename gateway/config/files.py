@@ -8,10 +8,10 @@ from typing import Final
 from gateway.config.faults import Collector, unknown_key_expected
 from gateway.config.feature_sections import TopLevelKeys, top_level_keys
 from gateway.config.features import HOST_NAMED
-from gateway.config.reader import read
 from gateway.config.scalars import clip, format_value
 from gateway.config.secret_marks import LEFT_OUT
 from gateway.config.sources import Sources
+from gateway.config.tag_tables import TableReader, TagTable
 from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null
 from gateway.core.errors import ConfigError
 
@@ -49,6 +49,7 @@ class _Files:
         self._errors = errors
         self._sources = sources
         self._paths_read = paths_read
+        self._reader = TableReader()
         self._seen: set[Path] = set()
         self._keys: TopLevelKeys = top_level_keys()
         self.root = Mapping(FilePosition("", 1, 1))
@@ -58,9 +59,9 @@ class _Files:
         self._seen.add(_identity(path))
         self._paths_read.append(path)
         cached = self._sources.cached_tree(path, data)
-        node, parse_errors = read(data, str(path)) if cached is None else (cached, [])
+        node, parse_errors = self._reader.read(data, str(path)) if cached is None else (cached, [])
         self._errors.read(parse_errors)
-        if not self._seen - {_identity(path)}:
+        if len(self._seen) == 1:
             self.root.place = FilePosition(str(path), 1, 1)
         if node is None and parse_errors:
             self._errors.is_readable = False
@@ -180,6 +181,8 @@ class _Files:
 
 def reject_variables(node: Node, errors: Collector) -> None:
     """Report an error for each string that contains `${…}`. Variable substitution is not supported."""
+    if isinstance(node, TagTable):  # never contains one
+        return
     if isinstance(node, Mapping):
         for child in node.items.values():
             reject_variables(child, errors)

@@ -62,7 +62,12 @@ def read(data: bytes, file: str) -> tuple[Node | None, list[PositionedError]]:
         before = data[: error.start].decode("utf-8", "replace")
         position = FilePosition(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
         return None, [PositionedError(position, f"the byte 0x{data[error.start]:02x}", "text in UTF-8")]
-    reader = _Reader(text, file)
+    return read_text(text, file)
+
+
+def read_text(text: str, file: str, *, first_line: int = 1) -> tuple[Node | None, list[PositionedError]]:
+    """Parse decoded text as `read` does. `first_line` is the line of the file at which the text starts."""
+    reader = _Reader(text, file, first_line)
     try:
         reader.document()
     except _AbortParsingError:
@@ -71,14 +76,15 @@ def read(data: bytes, file: str) -> tuple[Node | None, list[PositionedError]]:
         line, column, problem, expected = describe_yaml_error(error, text)
         return None, [
             *reader.faults,
-            PositionedError(FilePosition(file, line + 1, column + 1), problem, expected),
+            PositionedError(FilePosition(file, line + first_line, column + 1), problem, expected),
         ]
     return reader.root, reader.faults
 
 
 class _Reader:
-    def __init__(self, text: str, file: str) -> None:
+    def __init__(self, text: str, file: str, first_line: int) -> None:
         self._text = text
+        self._first_line = first_line
         self._file = file
         self._stack: list[Mapping | Sequence] = []
         self._keys: list[
@@ -218,7 +224,7 @@ class _Reader:
 
     def _position(self, event: Any) -> FilePosition:
         mark = event.start_mark
-        line = mark.line + 1
+        line = mark.line + self._first_line
         if line == self._line:
             line = self._line  # share one int object among all positions on a line, to save memory
         else:

@@ -12,6 +12,8 @@ NUMBER_CHARACTERS_MAX: Final = 64  # enough for any register or timestamp; keeps
 
 _NULLS: Final = frozenset({"", "~", "null", "Null", "NULL"})
 _BOOLS: Final = {"true": True, "True": True, "TRUE": True, "false": False, "False": False, "FALSE": False}
+KEYWORDS: Final = _NULLS.union(_BOOLS)
+"""Plain scalars that are neither strings nor numbers."""
 _INT: Final = re.compile(r"[-+]?[0-9]+")
 _OCTAL: Final = re.compile(r"0o[0-7]+")
 _HEX: Final = re.compile(r"0x[0-9a-fA-F]+")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from typing import Annotated, Final, Literal, NamedTuple
 
 from pydantic import Field, PlainValidator, WithJsonSchema
@@ -220,6 +220,14 @@ class Tag(Model):
     def address(self) -> str:
         """Return the tag's address for the signal list: `hr:100`, `ai:4`, `4711`."""
         return self.place()
+
+    def address_group(self) -> Hashable:
+        """Return a key that is equal for addresses that `problems` and `value_type` treat alike, or None.
+
+        Of the tags that differ only in `at` and `description`, one per group is checked, which speeds up
+        large sites. With None, each tag is checked. Subclasses do not inherit the grouping.
+        """
+        return None
 
     @classmethod
     # used by the drivers' subclasses

@@ -8,7 +8,8 @@ from typing import Any
 
 import msgspec
 
-from gateway.config.tree import Key, Mapping, Node, to_python
+from gateway.config.tag_tables import AT, DESCRIPTION, TagTable
+from gateway.config.tree import Key, Mapping, Node, to_python, without
 
 
 def version_of(root: Mapping, device_entry: Callable[[Key], bytes | None]) -> str:
@@ -30,16 +31,43 @@ def version_of(root: Mapping, device_entry: Callable[[Key], bytes | None]) -> st
 
 def entry(name: Key, node: Node) -> bytes:
     """Return the canonical bytes that one entry of a section contributes to the version."""
-    return _canonical({name: to_python(node)})
+    if not isinstance(node, Mapping) or not isinstance(table := node.items.get("tags"), TagTable):
+        return _canonical({name: to_python(node)})
+    device = _text_keys({name: to_python(without(node, "tags"))})
+    device[_text_key(name)][_text_key("tags")] = _table_with_text_keys(table)
+    return _encode(device)
+
+
+def _table_with_text_keys(table: TagTable) -> dict[str, Any]:
+    """Return `_text_keys(to_python(table))` without building the table's tree."""
+    at_key, description_key, prefix = _text_key(AT), _text_key(DESCRIPTION), _text_key("")
+    tags = {}
+    for name, shape, at, description in table.rows():
+        if shape.canonical is None:
+            shape.canonical = _text_keys(to_python(shape.node))
+        tag = tags[prefix + name] = shape.canonical.copy()
+        if at is not None:
+            tag[at_key] = at if type(at) is str else _text_keys(at)
+        if description is not None:
+            tag[description_key] = description if type(description) is str else _text_keys(description)
+    return tags
 
 
 def _canonical(value: Any) -> bytes:
-    return msgspec.json.encode(_text_keys(value), order="sorted") + b"\n"
+    return _encode(_text_keys(value))
+
+
+def _encode(value: Any) -> bytes:
+    return msgspec.json.encode(value, order="sorted") + b"\n"
+
+
+def _text_key(key: Key) -> str:
+    return f"{type(key).__name__}:{key}"
 
 
 def _text_keys(value: Any) -> Any:
     if isinstance(value, dict):
-        return {f"{type(key).__name__}:{key}": _text_keys(child) for key, child in value.items()}
+        return {_text_key(key): _text_keys(child) for key, child in value.items()}
     if isinstance(value, list):
         return [_text_keys(child) for child in value]
     if isinstance(value, int | float) and not isinstance(value, bool):

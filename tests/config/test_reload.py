@@ -122,8 +122,12 @@ def test_only_files_that_changed_are_parsed(tmp_path: Path, monkeypatch: pytest.
     write(tmp_path, SITE)
     running, _ = outcome(tmp_path, None)
     parsed: list[str] = []
-    read = files.read
-    monkeypatch.setattr(files, "read", lambda data, file: parsed.append(Path(file).name) or read(data, file))
+    read = files.TableReader.read
+    monkeypatch.setattr(
+        files.TableReader,
+        "read",
+        lambda reader, data, file: parsed.append(Path(file).name) or read(reader, data, file),
+    )
     write(tmp_path, SITE | {"devices/pump.yaml": SITE["devices/pump.yaml"].replace("unit: m}", "unit: cm}")})
     site, _ = outcome(tmp_path, running)
     assert site is not None

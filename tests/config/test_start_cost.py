@@ -16,7 +16,7 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 
 TAGS_OF_DEVICE = 100
-CALLS_MAX = 350  # per tag; currently 290
+CALLS_MAX = 100  # per tag
 ONCE = {"plugin.py:models", "main.py:__setattr__", "enum.py:__call__"}
 """Slow calls with constant results: a driver's models, pydantic's checks and enum member lookups."""
 
@@ -42,6 +42,7 @@ def calls(folder: Path, devices: int) -> Counter[str]:
 def test_constant_work_is_not_repeated_for_each_tag(tmp_path: Path, tags: int) -> None:
     calls(tmp_path, 1)  # warm up the imports
     more = calls(tmp_path, 1 + tags // TAGS_OF_DEVICE) - calls(tmp_path, 1)
-    assert more["tag.py:problems"] >= tags
+    assert more["table_specs.py:spec"] >= tags
+    assert more["tag.py:problems"] == 0
     assert {name for name in ONCE if more[name] >= tags / 2} == set()
     assert more.total() / tags < CALLS_MAX
