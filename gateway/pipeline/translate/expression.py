@@ -17,7 +17,7 @@ import math
 import warnings
 from collections.abc import Callable, Iterable, Mapping
 from itertools import pairwise
-from types import CodeType
+from types import CodeType, FunctionType
 from typing import Any, Final, NoReturn, TypeAlias
 
 import msgspec
@@ -48,6 +48,8 @@ Function: TypeAlias = Callable[..., Any]
 
 class Kind(enum.Enum):
     """The type of a subexpression."""
+
+    __hash__ = object.__hash__  # members are singletons, and part of the cache key of every expression
 
     BOOL = "a boolean"
     INT = "an integer"
@@ -439,7 +441,7 @@ def _is_zero(node: ast.expr) -> bool:
     return isinstance(node, ast.Constant) and node.value == 0
 
 
-def _rewrite(node: Any, indices: Mapping[str, int]) -> Any:
+def _rewrite(node: Any, indices: Mapping[str, bytes]) -> Any:
     """Return a copy of a tree that is ready for `compile`, with each name in `indices` as `values[index]`.
 
     `a ** b` becomes float `pow(a, b)`, which avoids huge integers and complex roots of negative numbers.
@@ -464,17 +466,29 @@ def compile_block(parts: Iterable[tuple[Mapping[str, int], Expression]]) -> Func
     results.
 
     Each expression comes with a mapping from its names to indices in that sequence. An exception in any
-    expression propagates. Equal blocks share one function.
+    expression propagates. Blocks that differ only in their indices are compiled once.
     """
-    return _block_function(
-        tuple([(tuple(indices.items()), expression.tree) for indices, expression in parts])
-    )
+    numbers: dict[int, int] = {}  # index → its number, in order of appearance
+    shape = [
+        (
+            tuple([(name, numbers.setdefault(at, len(numbers))) for name, at in indices.items()]),
+            expression.tree,
+        )
+        for indices, expression in parts
+    ]
+    function, indices = _block_function(tuple(shape)), list(numbers)
+    # Expressions cannot contain bytes, so every such constant is a placeholder.
+    constants = [indices[int(item)] if type(item) is bytes else item for item in function.__code__.co_consts]
+    return FunctionType(function.__code__.replace(co_consts=tuple(constants)), function.__globals__)
 
 
 @functools.lru_cache(maxsize=256)
 def _block_function(parts: tuple[tuple[tuple[tuple[str, int], ...], ast.expr], ...]) -> Function:
-    """Compile a block. Trees are compared by identity, which works because callers cache expressions."""
-    results = [_rewrite(tree, dict(indices)) for indices, tree in parts]
+    """Compile a block with placeholders such as b"0" for its indices.
+
+    Trees are compared by identity, which works because callers cache expressions.
+    """
+    results = [_rewrite(tree, {name: b"%d" % number for name, number in names}) for names, tree in parts]
     return _lambda(ast.Tuple(results, ast.Load(), **_START), ("values",))
 
 

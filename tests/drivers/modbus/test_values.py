@@ -17,7 +17,6 @@ from drivers.modbus.decode import compile_block
 from drivers.modbus.encode import encode, wire_mask
 from drivers.modbus.field import ABCD, ORDERS, Charset, DataType, Endian, Field, Order
 from drivers.modbus.scale import Scale
-from drivers.modbus.wire.pdu import Table
 from gateway.core.point import Value, ValueType
 from tests.drivers.modbus.driver_rig import HOLDING, orders, swap_bytes
 

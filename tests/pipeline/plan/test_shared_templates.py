@@ -15,7 +15,7 @@ from gateway.pipeline.plan import expressions
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.presentation import with_current_labels
-from gateway.pipeline.translate.expression import Kind, compile_block, compile_expression
+from gateway.pipeline.translate.expression import Kind, _block_function, compile_block, compile_expression
 
 SITE = """\
 version: 1
@@ -63,11 +63,12 @@ def test_an_error_in_a_shared_expression_has_its_location(tmp_path: Path) -> Non
         compiled_site(tmp_path, SITE.replace("prev", "last"))
 
 
-def test_equal_blocks_of_expressions_share_a_function() -> None:
-    square = compile_expression("value ** 2", value=Kind.INT)
-    first, same, other = (compile_block([({"value": column}, square)]) for column in (0, 0, 1))
-    assert first is same
-    assert (first([3, 4]), other([3, 4])) == ((9.0,), (16.0,))
+def test_blocks_that_differ_only_in_their_indices_are_compiled_once() -> None:
+    square = compile_expression("value ** 2 + 1", value=Kind.INT)
+    before = _block_function.cache_info().misses
+    first, other = (compile_block([({"value": at}, square) for at in ats]) for ats in ((0, 1, 0), (2, 0, 2)))
+    assert _block_function.cache_info().misses == before + 1
+    assert (first([3, 4, 5]), other([3, 4, 5])) == ((10.0, 17.0, 10.0), (26.0, 10.0, 26.0))
 
 
 def test_shared_layouts_follow_new_labels_and_keep_their_deadbands(tmp_path: Path) -> None:
