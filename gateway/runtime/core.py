@@ -179,7 +179,7 @@ class Core:
         self.hub.set_resettable_counters(self.server_events.resettable_counters(compiled.tallies))
         self.overrides.apply_to_hub()
         self.commands.set_rules(site, layouts, compiled.writables)
-        self.hub.pace.expects_commands = bool(site.commands)
+        self.hub.pace.has_command_rules = bool(site.commands)
 
     def _windows(self, compiled: Compiled, counts: Iterable[Count], stopped_ns: int) -> TimeWindows | None:
         if compiled.windows is None:

@@ -18,6 +18,7 @@ WIDEN_FACTOR: Final = 1.0625  # factor by which the scan spacing grows in each o
 WIDEN_FACTOR_REPLAYING: Final = 1.25  # growth factor during a replay from disk, which doubles the cost
 NARROW_FACTOR: Final = 0.94  # factor by which the spacing shrinks in each window without overload
 SPACING_NS_MIN: Final = 10_000  # a smaller spacing between scans is treated as none
+COMMANDS_EXPECTED_NS: Final = 10_000_000_000  # after a command, further ones are expected for this long
 SPACED_NS_MAX: Final = 250_000_000  # longest time that a scan waits for its slot
 
 
@@ -49,7 +50,10 @@ class ScanThrottle:
         `busy_ns()` returns the total time that the loop's thread has run or waited for a CPU.
         """
         self.windows: Sequence[Window] = ()
-        self.expects_commands = False  # whether commands are expected, which need short event loop iterations
+        self.has_command_rules = False
+        self._commands_until_ns = (
+            0  # commands, which need short event loop iterations, are expected until then
+        )
         self._clock: Final = clock
         self._busy_ns: Final = busy_ns
         self._next_check_ns = 0
@@ -59,6 +63,11 @@ class ScanThrottle:
         self._ended = 0  # scans that have ended since that measurement
         self._spacing_ns = 0  # interval between two scans of any devices; 0 for none
         self._next_slot_ns = 0  # start time of the next free scan slot
+
+    def on_command(self, now_ns: int) -> None:
+        """Keep the event loop partly idle for a while, because commands tend to come in series."""
+        if self.has_command_rules:
+            self._commands_until_ns = now_ns + COMMANDS_EXPECTED_NS
 
     def pause_ns(self) -> int:
         """Return the pause before a scan that has just ended is repeated."""
@@ -82,7 +91,7 @@ class ScanThrottle:
             return [self._pause_ns] * scans
         slot_ns = min(max(self._next_slot_ns, now_ns), now_ns + SPACED_NS_MAX)
         self._next_slot_ns = slot_ns + scans * spacing_ns
-        if not self.expects_commands:
+        if now_ns >= self._commands_until_ns:
             return [max(self._pause_ns, slot_ns - now_ns)] * scans
         slots_ns = range(slot_ns - now_ns, self._next_slot_ns - now_ns, spacing_ns)
         return [max(self._pause_ns, wait_ns) for wait_ns in slots_ns]
@@ -97,7 +106,7 @@ class ScanThrottle:
         apart_ns = passed_ns // self._ended
         self._window_ns, self._used_ns, self._ended = now_ns, used_ns, 0
         is_replaying = any(window.is_replaying for window in self.windows)
-        if self.expects_commands:
+        if now_ns < self._commands_until_ns:
             is_too_much = share > BUSY_SHARE_MAX
         else:
             is_too_much = (is_behind or is_replaying) and share > BUSY_SHARE_BEHIND

@@ -19,6 +19,7 @@ class Machine:
         self.lag, self.is_replaying, self.looks = 0, False, 0
         self.pace = ScanThrottle(self, lambda: self.used_ns)
         self.pace.windows = (self,)
+        self.gets_commands = False
 
     def monotonic_ns(self):
         return self.now_ns
@@ -27,21 +28,33 @@ class Machine:
         for _ in range(windows):
             self.now_ns += 20 * MS
             self.used_ns += int(20 * MS * share)
+            if self.gets_commands:
+                self.pace.on_command(self.now_ns)
             pause_ns = self.pace.pause_ns()
         return pause_ns
 
 
-def test_reading_leaves_idle_time_if_commands_are_configured():
+def test_reading_leaves_idle_time_while_commands_arrive():
     machine = Machine()
-    assert machine.pass_time(share=0.99, windows=20) == 0  # no commands need idle time
-    machine.pace.expects_commands = True
+    machine.gets_commands = True
+    assert machine.pass_time(share=0.99, windows=20) == 0  # without command rules
+    machine.pace.has_command_rules = True
     machine.pass_time(share=0.99)
     assert 0 < machine.pass_time(share=0.95, windows=3) < machine.pass_time(share=0.95, windows=20)
     assert machine.pass_time(share=0.95, windows=200) == scan_throttle.SPACED_NS_MAX
     assert machine.pass_time(share=0.5, windows=200) == 0  # four seconds later
     assert machine.pass_time(share=0.95, windows=20) > 0
-    machine.pace.expects_commands = False  # a reload removed the command rules
-    assert machine.pass_time(share=0.95, windows=200) == 0
+
+
+def test_command_rule_slows_scans_only_for_ten_seconds_after_a_command():
+    machine = Machine()
+    machine.pace.has_command_rules = True
+    assert machine.pass_time(share=0.99, windows=20) == 0
+    assert set(machine.pace.pauses_ns(5)) == {0}
+    machine.pace.on_command(machine.now_ns)
+    assert machine.pass_time(share=0.99, windows=499) == scan_throttle.SPACED_NS_MAX
+    assert len(set(machine.pace.pauses_ns(5))) == 5, "scans start one at a time"
+    assert machine.pass_time(share=0.99, windows=200) == 0
 
 
 def test_reading_slows_down_during_replay_on_a_saturated_processor():
