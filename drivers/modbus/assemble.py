@@ -18,6 +18,7 @@ from drivers.modbus.link import AUTO, NETWORK, SERIAL_FRAMING, ModbusLink
 from drivers.modbus.parallel import build_probe_reads
 from drivers.modbus.scan_parts import ScanCompiler, ScanParts, device_model, tag_model
 from drivers.modbus.tag import ModbusTag
+from drivers.modbus.wire.client import IN_FLIGHT_MAX
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.write_targets import WriteTargets
 from gateway.client.device_health import SharedLinkState
@@ -56,6 +57,17 @@ class LinkParts(msgspec.Struct, frozen=True):
     def in_flight_max(self) -> int:
         """The maximum number of requests in flight."""
         return _link(self.link).max_in_flight or 1
+
+    def useful_in_flight_max(self) -> int:
+        """Return the highest `max_in_flight` that can shorten the scans; see `ConcurrentLink`."""
+        link = _link(self.link)
+        is_automatic = link.max_in_flight == AUTO and bool(_parallel_reads(self))
+        if is_automatic or link.transport in SERIAL_FRAMING or link.ignore_transaction_id or link.gap_ns:
+            return 1
+        requests: dict[str, int] = {}  # the scans of one device never overlap
+        for parts in self.scans:
+            requests[parts.device.name] = max(requests.get(parts.device.name, 0), len(parts.plan.blocks))
+        return max(1, min(IN_FLIGHT_MAX, sum(requests.values())))
 
     def costs(self) -> list[ScanCost]:
         """Return, for each scan class, the cost of scanning all its devices once."""

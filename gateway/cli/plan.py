@@ -127,9 +127,11 @@ def print_plan(compiled: Compiled, costs: list[LinkCost], *, answer_ns: int) -> 
         echo(line)
     for link in costs:
         if link.utilisation > WARN_ABOVE and not link.is_continuous:
+            blocks = "read larger blocks (max_hole)"
+            remedies = f"{blocks}, or {link.remedy}" if link.remedy else f"or {blocks}"
             echo(
                 f"warning: {link.name} ({link.peer}) is {link.utilisation:.0%} busy, above {WARN_ABOVE:.0%}: "
-                f"scans will be late; scan less often, read larger blocks (max_hole), or {link.remedy}"
+                f"scans will be late; scan less often, {remedies}"
             )
 
 

@@ -187,6 +187,15 @@ class PolledLink(Protocol):
 
 
 @runtime_checkable
+class ConcurrentLink(Protocol):
+    """A `PolledLink` with the key `max_in_flight`. The plan and the status suggest it if scans are late."""
+
+    def useful_in_flight_max(self) -> int:
+        """Return the highest `max_in_flight` that can shorten the scans, or 1 if raising it cannot help."""
+        ...
+
+
+@runtime_checkable
 class ReportingLink(Protocol):
     """A compiled link whose devices send data unsolicited. `gateway plan` shows a line about it."""
 

@@ -9,6 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from gateway.aio.supervisor import Supervisor
 from gateway.config.site import LinkSpec
 from gateway.core.alarms import FaultReportingDriver, ReportedAlarms
@@ -40,6 +42,7 @@ from gateway.pipeline.flow.expressions import ScaledTarget
 from gateway.pipeline.flow.image import Image, stale_after_ns
 from gateway.pipeline.flow.source_times import TimePolicy
 from gateway.pipeline.plan.compiled import Compiled, Link, fingerprint
+from gateway.pipeline.status.late_scans import LateScans, watch_late_scans
 from gateway.pipeline.status.reports import Reports
 from gateway.pipeline.views.source import DeviceStatus, LinkStatus
 from gateway.runtime.failed_driver import FailedDriver
@@ -68,6 +71,7 @@ class Links(Part):
         self._image: Callable[[], Image] = partial(Image, ())
         self._clock_warnings: Callable[[], Mapping[str, list[str]]] = dict
         self._running: dict[str, Link] = {}
+        self._late_scans: dict[str, LateScans] = {}  # for the links that `max_in_flight` can speed up
         self._reports: Final = Reports()
         self._rates: Final = Rates()
         self._times: Final = StateTimes()
@@ -139,6 +143,7 @@ class Links(Part):
                 if alarms is not None and isinstance(driver, FaultReportingDriver):
                     driver.report_faults_to(alarms)
                 link = self._running[name] = Link(spec, fingerprint(site, name), parts, driver)
+                self._watch_late_scans(spec, parts)
                 self._supervisor.spawn(link.task, driver.run)
             self._running[name] = self._running.pop(name)  # reinsert to keep the configuration's order
 
@@ -165,6 +170,16 @@ class Links(Part):
         )
         return FailedDriver(spec.model.peer(), reason)
 
+    def _watch_late_scans(self, spec: LinkSpec, parts: CompiledLink) -> None:
+        try:
+            if (late_scans := watch_late_scans(parts)) is not None:
+                self._late_scans[spec.name] = late_scans
+        # one failing driver must not stop the others; the traceback is logged
+        except Exception:  # noqa: BLE001
+            _log.exception(
+                "cannot estimate the link's load", extra={"link": spec.name, "driver": spec.driver}
+            )
+
     def _find_value(self, device: str, tag: str) -> tuple[Value, Quality] | None:
         """Return a tag's latest value and quality, marked as stale if too old, or None.
 
@@ -184,6 +199,7 @@ class Links(Part):
         for link in changed:
             await self._supervisor.stop(link.task)
             del self._running[link.spec.name]
+            self._late_scans.pop(link.spec.name, None)
         return changed
 
     async def stop(self, *, timeout_s: float) -> None:
@@ -246,12 +262,19 @@ class Links(Part):
         return None if running_link is None else running_link.driver.frames
 
     def each_second(self) -> None:
-        """Sample the links' counters to calculate rates."""
+        """Sample the links' counters to calculate rates and to detect late scans."""
         now_ns, counts = self._clock.monotonic_ns(), dict[str, int]()
         for name, link in self._running.items():
-            requests, points, busy_ns = self._reports.convert_report(link.driver, link.spec, now_ns, _counts)
+            sample = partial(self._sample, name, now_ns) if name in self._late_scans else _counts
+            requests, points, busy_ns = self._reports.convert_report(link.driver, link.spec, now_ns, sample)
             counts |= {f"{name} requests": requests, f"{name} points": points, f"{name} busy": busy_ns}
         self._rates.sample(now_ns, counts)
+
+    def _sample(self, name: str, now_ns: int, report: LinkReport) -> tuple[int, int, int]:
+        requests, busy_ns = self._rates.per_second(f"{name} requests"), self._rates.per_second(f"{name} busy")
+        busy_s_per_request = busy_ns / 1e9 / requests if requests else 0.0
+        self._late_scans[name].sample(report, now_ns, busy_s_per_request=busy_s_per_request)
+        return _counts(report)
 
     def status(self) -> tuple[LinkStatus, ...]:
         """Return the status of each link."""
@@ -315,6 +338,10 @@ class Links(Part):
         )
 
     def _effective(self, link: Link, report: LinkReport) -> LinkReport:
+        late_scans = self._late_scans.get(link.spec.name)
+        if late_scans is not None and late_scans.advice:
+            warning = "; ".join(filter(None, (report.warning, late_scans.advice)))
+            report = msgspec.structs.replace(report, warning=warning)
         image = self._image()
         layouts = filter(image.has, link.parts.layouts)
         return effective_report(report, (image.snapshot(layout).quality for layout in layouts))

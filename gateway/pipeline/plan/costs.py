@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 import msgspec
 
-from gateway.core.driver import PolledLink, ReportingLink
+from gateway.core.driver import ConcurrentLink, PolledLink, ReportingLink
 from gateway.pipeline.flow.uplink import CustomMessages
 from gateway.pipeline.plan.compiled import Compiled
 
@@ -49,6 +50,7 @@ class LinkCost(msgspec.Struct, frozen=True):
     in_flight: int
     answer_ns: int
     classes: tuple[ClassCost, ...]
+    useful_in_flight_max: int | None = None  # None if the driver has no `max_in_flight`
 
     @property
     def requests_per_s(self) -> float:
@@ -62,9 +64,15 @@ class LinkCost(msgspec.Struct, frozen=True):
 
     @property
     def remedy(self) -> str:
-        """Advice on how to speed up this kind of link."""
-        is_line = any(cost.wire_ns for cost in self.classes)
-        return "raise the baud rate" if is_line else "allow more requests in flight"
+        """Advice on how to speed up the link itself, or an empty string if there is none."""
+        if any(cost.wire_ns for cost in self.classes):
+            return "raise the baud rate"
+        if self.useful_in_flight_max is None:
+            return "allow more requests in flight"
+        suggested = suggest_in_flight(
+            self.utilisation, in_flight=self.in_flight, useful_max=self.useful_in_flight_max
+        )
+        return "" if suggested is None else in_flight_advice(suggested)
 
     @property
     def utilisation(self) -> float:
@@ -75,6 +83,21 @@ class LinkCost(msgspec.Struct, frozen=True):
             return 1.0
         waiting = self.requests_per_s * self.answer_ns / 1e9 / self.in_flight
         return waiting + sum((cost.wire_ns + cost.gap_ns) / cost.every_ns for cost in self.classes)
+
+
+def suggest_in_flight(load: float, *, in_flight: int, useful_max: int) -> int | None:
+    """Return the `max_in_flight` that brings a link's load down to `WARN_ABOVE`, or as near as possible.
+
+    `load` is the fraction of the time that the scans need with `in_flight` requests at once. Return None if
+    a higher limit is not needed or cannot help.
+    """
+    suggested = min(useful_max, math.ceil(in_flight * load / WARN_ABOVE))
+    return suggested if suggested > in_flight else None
+
+
+def in_flight_advice(suggested: int) -> str:
+    """Return the advice to raise `max_in_flight`."""
+    return f"set max_in_flight: {suggested} if the device accepts parallel requests"
 
 
 def link_costs(compiled: Compiled, *, answer_ns: int = RESPONSE_NS_DEFAULT) -> list[LinkCost]:
@@ -99,6 +122,7 @@ def _link_cost(parts: PolledLink, response_ns: int) -> LinkCost:
         peer=parts.link.model.peer(),
         in_flight=parts.in_flight_max,
         answer_ns=response_ns,
+        useful_in_flight_max=parts.useful_in_flight_max() if isinstance(parts, ConcurrentLink) else None,
         classes=tuple(
             ClassCost(
                 name=cost.name,
