@@ -128,6 +128,7 @@ class Writer:
         self._checks_requested = 0  # number of liveness checks requested of the thread
         self._checks_completed = 0
         self._is_pausing = False  # the thread is waiting for the commit interval, not for the disk
+        self._is_idle = False  # the thread is waiting to be woken
         self.bytes_written = 0  # bytes on disk, after compression
         self.on_saving: Callable[[PackingGain], None] | None = None  # called on the owner's thread
         self.on_failure: Callable[[StorageError], None] | None = None
@@ -238,12 +239,14 @@ class Writer:
 
         The thread responds after it has processed, or tried to process, its queue.
 
-        A thread that is only waiting for the commit interval counts as having responded.
+        A thread that has nothing to do, or is only waiting for the commit interval, counts as having
+        responded and is not woken.
         """
         self._checks_requested += 1
-        if self._is_pausing:
+        if self._is_pausing or (self._is_idle and self._idle_lock.locked() and self.is_group_empty()):
             self._checks_completed = self._checks_requested
-        self._wake()
+        else:
+            self._wake()
 
     @property
     def is_unresponsive(self) -> bool:
@@ -341,14 +344,18 @@ class Writer:
         is_done = True
         while self.failure is None:
             if is_done:
+                self._is_idle = True
                 self._idle_lock.acquire()
+                self._is_idle = False
             pause_ns = last_ns + self._interval_ns - time.monotonic_ns()
             if last_ns and pause_ns > 0:
                 self._is_pausing = True
                 self._checks_completed = self._checks_requested
                 self._urgent.wait(pause_ns / 1e9)
                 self._is_pausing = False
-            self._urgent.clear()
+                self._idle_lock.acquire(blocking=False)  # this step also serves the wake-ups during the pause
+            if self._urgent.is_set():
+                self._urgent.clear()
             is_last = self._is_closing
             last_ns = time.monotonic_ns()
             check_number = self._checks_requested

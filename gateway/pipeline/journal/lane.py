@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -42,6 +41,7 @@ from gateway.pipeline.journal.lane_inventory import LaneInventory
 from gateway.pipeline.journal.lane_recovery import LaneRecovery
 from gateway.pipeline.journal.lane_thinning import LaneThinning
 from gateway.pipeline.journal.marks import Mark, Marks
+from gateway.pipeline.journal.segment_totals import DeliveredSegments, SegmentTotals
 from gateway.pipeline.journal.settings import JournalSettings
 
 StreamBatch: TypeAlias = tuple[Batch, str]
@@ -85,6 +85,7 @@ class Lane:
             wall_ns=clock.wall_ns,
         )
         self.log.writer.on_saving = self._on_packing_gain
+        self._totals = SegmentTotals(self.log)
         self.cursors: dict[str, Cursor] = {}
         self.deleted_segments = 0
         self.keeps_history = False  # if set, delivered segments stay until `delete_delivered` is called
@@ -137,6 +138,7 @@ class Lane:
         history = self._recovered_state
         unknown = self.inventory.read(epoch)
         recovered = self.log.open(self._visit, index_min=self.inventory.index_max)
+        self._totals.invalidate()
         damage = list(recovered.damage)
         is_doubtful = bool(damage or recovered.holes)
         for segment in reversed(recovered.segments):
@@ -312,7 +314,9 @@ class Lane:
             cursor.streams, cursor.keep_ns, cursor.max_bytes, cursor.full = streams, keep_ns, max_bytes, full
         cursor.is_configured = True
         self._is_save_due = True
-        self._enforce()
+        if self._epoch:  # only this cursor: a site may request thousands in a row
+            self._is_over |= self._enforce_on(cursor)
+            self._limit_offset = 0  # the next append checks all cursors
         return cursor
 
     def set_config_version(self, version: str) -> None:
@@ -356,16 +360,18 @@ class Lane:
         age_ns = elapsed_ns - self._segment_elapsed_ns
         if active is not None and active.records and age_ns >= self._settings.segment_age_ms * 1_000_000:
             self._roll(self.log.end)
-        self.thinning.reset_search()
-        self._enforce()
-        self._arrivals.add(self.log.end, elapsed_ns, low=self._low())
-        age_ns = now_ns - self._saved_ns
-        is_old = self._is_save_old(self._settings.cursor_save_ms)
-        is_sign_due = self.keeps_history and age_ns >= self._settings.mark_ms * 1_000_000
-        if self._is_save_due or (self._is_changed and is_old and self._is_worth_saving()) or is_sign_due:
+        low = self._low()
+        if low < self.log.end or self._is_over:  # otherwise no cursor has a backlog to limit
+            self.thinning.reset_search()
+            self._enforce()
+            low = self._low()
+            self._arrivals.add(self.log.end, elapsed_ns, low=low)
+        is_old = self._is_changed and self._is_save_old(self._settings.cursor_save_ms)
+        is_sign_due = self.keeps_history and now_ns - self._saved_ns >= self._settings.mark_ms * 1_000_000
+        if self._is_save_due or (is_old and self._is_worth_saving()) or is_sign_due:
             self._save()
         self._delete_delivered()
-        self._update_inventory(now_ns)
+        self._update_inventory(now_ns, has_backlog=low < self._data_end)
 
     def save(self) -> Group:
         """Queue a save of the cursors, and return its receipt. Does no I/O. Raises `StorageError`."""
@@ -479,6 +485,7 @@ class Lane:
             elapsed_ns, dict(counts), None if old is None else self.segment_indexes.seal(old)
         )
         self.log.roll(codec.encode_control_record(metadata), partial(_encode_final_metadata, metadata))
+        self._totals.invalidate()
         if old is not None:
             self.segment_indexes.drop(old)
             self.inventory.on_sealed(old, counts)
@@ -510,10 +517,16 @@ class Lane:
             backlogs.append(CursorBacklog(cursor.saved_state(), count))
         return tuple(backlogs)
 
-    def _update_inventory(self, now_ns: int) -> None:
-        """Update the inventory with the progress of the active segment."""
+    def _update_inventory(self, now_ns: int, *, has_backlog: bool) -> None:
+        """Update the inventory with the progress of the active segment.
+
+        If the segment holds nothing that is still needed, only the updates that are synced are written.
+        """
         active, listed = self.log.active, (self.log.end, self._saved_ns)
-        if active is not None and listed != self._inventory_updated_at:
+        if active is None or listed == self._inventory_updated_at:
+            return
+        is_needed = has_backlog or self.keeps_history or self._is_precise
+        if is_needed or self.inventory.is_update_due(now_ns):
             self._inventory_updated_at = listed
             counts, waiting = self._segment_counts(), self._cursor_backlogs()
             self._once_durable(self.inventory.newest(active, counts, waiting, now_ns))
@@ -577,17 +590,21 @@ class Lane:
             return
         is_over, bound = False, NEVER
         for cursor in self.cursors.values():
-            self._advance_idle_cursor(cursor)
-            if cursor.full is OverflowPolicy.BLOCK and cursor.is_configured:
-                is_over = self.extent().is_over_limit(cursor, was_over=self._is_over) or is_over
-            else:
-                self.thinning.start_if_due(cursor)
-                self._drop(cursor, self.extent().excess(cursor))
+            is_over |= self._enforce_on(cursor)
             bound = min(
                 bound, self.extent().next_check_offset(cursor, is_thinning_ready=self.thinning.is_ready)
             )
         self._is_over = is_over
         self._limit_offset = NEVER if is_over else bound
+
+    def _enforce_on(self, cursor: Cursor) -> bool:
+        """Enforce the limits of one cursor, and return whether it blocks the lane."""
+        self._advance_idle_cursor(cursor)
+        if cursor.full is OverflowPolicy.BLOCK and cursor.is_configured:
+            return self.extent().is_over_limit(cursor, was_over=self._is_over)
+        self.thinning.start_if_due(cursor)
+        self._drop(cursor, self.extent().excess(cursor))
+        return False
 
     def _drop(self, cursor: Cursor, upto: Mark | None) -> None:
         if upto is not None:
@@ -599,6 +616,7 @@ class Lane:
         """Adjust the offsets after a write took less space than planned."""
         if saving.segment is not self.log.active:
             self._base -= saving.size
+            self._totals.invalidate()
         self._mark_due -= saving.size
         self._marks.shrink(saving.upto, saving.upto, saving.size)
 
@@ -606,6 +624,7 @@ class Lane:
         """Replace the adjacent segments `old` with `new`. `records` counts the removed records by stream."""
         saved = sum(segment.size for segment in old) - new.size
         self.log.replace(old, new)
+        self._totals.invalidate()
         for segment in old:
             self.segment_indexes.drop(segment)
         if (metadata := segment_metadata(new)) is not None:
@@ -620,12 +639,11 @@ class Lane:
 
     def delivered_segments(self) -> tuple[Segment, ...]:
         """Return the segments that no cursor needs any more, oldest first, excluding the active one."""
-        low = self._low()
-        segments = self.log.segments()[:-1]
-        busy = self.thinning.sources + self.pinned
-        return tuple(
-            itertools.takewhile(lambda segment: _is_deletable(segment, low) and segment not in busy, segments)
-        )
+        return self.delivered().segments
+
+    def delivered(self) -> DeliveredSegments:
+        """Return `delivered_segments` with their totals, as the same object until they change."""
+        return self._totals.delivered(self._low(), self.thinning.sources + self.pinned)
 
     def delete_delivered(self, count: int) -> None:
         """Delete the oldest `count` segments of those that `delivered_segments` returns."""
@@ -633,6 +651,7 @@ class Lane:
             oldest, following = self.log.segments()[:2]
             self.segment_indexes.drop(oldest)
             self.log.delete_first(self.inventory.deleting(oldest, following))
+            self._totals.on_first_deleted()
         self.deleted_segments += count
 
     def age_ns(self, segment: Segment) -> int | None:
@@ -642,20 +661,21 @@ class Lane:
 
     def size_bytes(self) -> int:
         """Return the total size of the lane's segments."""
-        return sum(segment.size for segment in self.log.segments())
+        return self._totals.size_bytes()
 
     def writer_state(self) -> State:
         """Return the writer's state, which shows whether the disk accepts data."""
         return self.log.writer.state
 
     def _low(self) -> Position:
-        return min((cursor.low for cursor in self.cursors.values()), default=self.log.end)
+        return min([cursor.low for cursor in self.cursors.values()]) if self.cursors else self.log.end
 
     def _delete_delivered(self) -> None:
         """Delete the segments that every cursor has passed, unless they are retained as history."""
-        if not self.keeps_history:
-            self.delete_delivered(len(self.delivered_segments()))
-        if self._new_from is None:  # otherwise a new cursor may start before the others and need the marks
+        if not self.keeps_history and (segments := self.delivered().segments):
+            self.delete_delivered(len(segments))
+        # with `_new_from`, a new cursor may start before the others and need the marks
+        if self._new_from is None and len(self._marks) > 1:
             self._marks.prune(self._low())
 
 
@@ -668,7 +688,3 @@ def _encode_final_metadata(metadata: SegmentMetadata, segment: Segment) -> bytes
     return codec.encode_control_record(
         msgspec.structs.replace(metadata, places=metadata.places.with_file_offsets(segment))
     )
-
-
-def _is_deletable(segment: Segment, low: Position) -> bool:
-    return segment.sealed and segment.last <= low

@@ -59,6 +59,7 @@ class LaneInventory:
         self._epoch = 0
         self._contents: dict[str, SegmentContent] = {}  # sealed segments, by name
         self._synced_ns: int | None = None  # monotonic
+        self._lists_backlog = False  # the last update says that records are waiting
         self._has_failed = False
         self.values: Counter[str] = Counter()  # value counts of the active segment, by stream
         self.cursors: tuple[CursorBacklog, ...] = ()  # cursor state saved by the previous run
@@ -145,11 +146,19 @@ class LaneInventory:
         self._contents.pop(segment.name, None)
         return partial(self._move_first, first.index)
 
+    def is_update_due(self, now_ns: int) -> bool:
+        """Return whether `newest` must be called for a changed segment even if it is fully delivered."""
+        return self._lists_backlog or self._is_sync_due(now_ns)
+
+    def _is_sync_due(self, now_ns: int) -> bool:
+        return self._synced_ns is None or now_ns - self._synced_ns >= SYNCED_EVERY_NS
+
     def newest(
         self, active: Segment, records: Mapping[str, int], cursors: tuple[CursorBacklog, ...], now_ns: int
     ) -> Callable[[], None]:
         """Return the task that saves the active segment's state once all appended records are durable."""
-        is_synced = self._synced_ns is None or now_ns - self._synced_ns >= SYNCED_EVERY_NS
+        self._lists_backlog = any(cursor.records for cursor in cursors)
+        is_synced = self._is_sync_due(now_ns)
         if is_synced:
             self._synced_ns = now_ns
         content = inventory_entry(active, records, self.values)

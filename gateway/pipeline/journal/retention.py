@@ -10,6 +10,7 @@ import msgspec
 
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State
+from gateway.pipeline.journal.segment_totals import DeliveredSegments
 
 _log = logging.getLogger("gateway.history")
 
@@ -21,7 +22,11 @@ class RetainedLane(Protocol):
 
     keeps_history: bool
 
-    def delivered_segments(self) -> tuple[Segment, ...]:
+    def elapsed_ns(self) -> int:
+        """Return the journal's running time."""
+        ...
+
+    def delivered(self) -> DeliveredSegments:
         """Return the segments that no cursor needs, oldest first, excluding the active segment."""
         ...
 
@@ -113,7 +118,7 @@ class Retention:
         """Stop keeping history, and delete what was kept for it."""
         for lane in self._lanes:
             lane.keeps_history = False
-            lane.delete_delivered(len(lane.delivered_segments()))
+            lane.delete_delivered(len(lane.delivered().segments))
         self._lanes = ()
 
     def set_limits(self, *, keep_ns: int, max_bytes: int) -> None:
@@ -122,6 +127,9 @@ class Retention:
 
     def enforce(self) -> None:
         """Delete history that exceeds the limits. Call this about once a second."""
+        if not any(lane.delivered().segments for lane in self._lanes):
+            self._is_low_on_space = False
+            return
         for lane in self._lanes:
             for segment in self._too_old(lane):
                 self._delete(lane, segment)
@@ -146,10 +154,14 @@ class Retention:
 
     def stats(self) -> RetentionStats:
         """Return the retention statistics."""
-        passed = [segment for lane in self._lanes for segment in lane.delivered_segments()]
-        oldest = min((segment.first_time_ns for segment in passed if segment.first_time_ns), default=None)
+        lanes = [lane.delivered() for lane in self._lanes]
+        oldest = min(filter(None, (delivered.first_time_ns for delivered in lanes)), default=None)
+        if self._referenced_files is None:
+            kept_bytes = sum(delivered.size_bytes for delivered in lanes)
+        else:  # a file moves to a newer segment when that refers to it too, so the sum cannot be cached
+            kept_bytes = sum(self._size(segment) for delivered in lanes for segment in delivered.segments)
         return RetentionStats(
-            kept_bytes=sum(self._size(segment) for segment in passed),
+            kept_bytes=kept_bytes,
             limit_bytes=self._max_bytes,
             keep_ns=self._keep_ns,
             oldest_ns=oldest,
@@ -164,8 +176,13 @@ class Retention:
 
         A segment of unknown age (damaged footer) counts as old as the next one.
         """
-        passed = lane.delivered_segments()
-        count = 0
+        delivered = lane.delivered()
+        if (
+            delivered.first_sealed_ns is None
+            or lane.elapsed_ns() - delivered.first_sealed_ns <= self._keep_ns
+        ):
+            return []
+        passed, count = delivered.segments, 0
         for number, segment in enumerate(passed, 1):
             age_ns = lane.age_ns(segment)
             if age_ns is None:
@@ -198,7 +215,7 @@ class Retention:
 
         A segment of unknown age was sealed by an older version and counts as the oldest.
         """
-        first = [(lane, passed[0]) for lane in self._lanes if (passed := lane.delivered_segments())]
+        first = [(lane, passed[0]) for lane in self._lanes if (passed := lane.delivered().segments)]
         never = 1 << 62
         return max(
             first,

@@ -67,7 +67,7 @@ def lane_stats(lane: Lane) -> LaneStats:
         state=writer.state,
         end=lane.log.end,
         committed=writer.committed,
-        size_bytes=sum(segment.size for segment in segments),
+        size_bytes=lane.size_bytes(),
         segments=len(segments),
         segments_deleted=lane.deleted_segments,
         waiting_bytes=lane.log.waiting_bytes(),
