@@ -8,11 +8,14 @@ import json
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
+from bench import history_data
+from gateway.core.formatting import rfc3339
 from tests.client.simulate.simulator import gateway as say
 from tests.system.history_requests import query_history
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
@@ -143,3 +146,30 @@ def test_commands_find_the_local_gateway_and_report_unknown_tags(
     assert f"unknown tag 'pump/{tag}x' — did you mean 'pump/{tag}'?" in result.stderr.splitlines()
     assert gateway.stop()[0] == 0
     assert "no gateway responds" in tool("explain", f"pump/{tag}").stderr
+
+
+def test_stored_history_is_compacted_and_reads_the_same(
+    plant: Plant, make_gateway: Callable[..., Gateway]
+) -> None:
+    gateway = make_gateway(config(plant))
+    to_ns = time.time_ns() // 10**9 * 10**9
+    past = history_data.Plant(
+        devices=2, tags=8, scan_ns=60 * 10**9, from_ns=to_ns - 9000 * 10**9, to_ns=to_ns
+    )
+    history_data.record(past, gateway.state / "journal", None)[0].close()
+    arguments = [
+        "d1/*",
+        "--from",
+        rfc3339(past.from_ns),
+        "--to",
+        rfc3339(to_ns - 900 * 10**9),
+        "--format",
+        "csv",
+    ]
+    queries = [[*arguments, *more, "--state", str(gateway.state)] for more in ([], ["--every", "10m"])]
+    before = [history(*query) for query in queries]
+    gateway.start()
+    until(lambda: gateway.status()["journal"]["history"]["compacted_bytes"], "a compacted segment")
+    gateway.kill()
+    assert before[0].count("\n") > 200
+    assert [history(*query) for query in queries] == before

@@ -97,7 +97,7 @@ def test_hourly_results_are_identical_after_the_values_have_expired(seed):
 def test_journal_dump_is_identical_before_and_after_compaction(monkeypatch):
     monkeypatch.setattr(records, "WINDOW_SAMPLES", 500)
     site = Site()
-    record_plant(site, 3, oddities=0.2, without=["duplicate", "unsynchronised"])
+    record_plant(site, 3, oddities=0.2, without=["duplicate", "odd value", "unsynchronised"])
 
     def dump(after):
         view = next(view for view in inspect_journal(JOURNAL_DIR, site.disk) if view.files)

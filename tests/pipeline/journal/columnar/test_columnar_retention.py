@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
+from types import SimpleNamespace
+
 import msgspec
 import pytest
 
+from gateway.api.management.history import HistoryQuery as ChartQuery
+from gateway.api.management.history import HistoryResource
 from gateway.core.time_functions import FunctionCall
 from gateway.pipeline.journal.columnar import file_reader, transposition
 from gateway.pipeline.journal.columnar.slab import Slab
-from gateway.pipeline.journal.historian import HistoryError
+from gateway.pipeline.journal.historian import HistoryError, RunningEpoch
 from gateway.pipeline.journal.segment_index import Stage
 from tests.pipeline.journal.columnar.compacting import (
     HOUR_NS,
@@ -19,6 +25,7 @@ from tests.pipeline.journal.columnar.compacting import (
     Site,
     layout,
 )
+from tests.pipeline.journal.historian_model import complete_page
 from tests.pipeline.journal.support import DAY_NS, N
 
 MINUTE_NS = 60 * SECOND_NS
@@ -78,6 +85,20 @@ def test_spans_are_widened_to_hours_where_only_aggregates_are_kept():
     ]
     assert spans == [(hour * HOUR_NS, (hour + 1) * HOUR_NS, 60) for hour in (1, 2, 3)]
     assert pages[0].widened.every_ns == HOUR_NS
+
+
+def test_console_chart_uses_the_widened_steps():
+    site = expired_site()
+
+    def run_query(query, *, done, failed):
+        done(complete_page(site.journal.historian().query(query, RunningEpoch(site.clock.wall_ns(), 1))))
+        return lambda: None
+
+    resource = HistoryResource(SimpleNamespace(wall_ns=site.clock.wall_ns, query=run_query))
+    fields = ChartQuery(tag=["pump/level"], begin="2023-11-15T00:10:00Z", end="2023-11-15T01:30:00Z")
+    chart = json.loads(asyncio.run(resource._columns(SimpleNamespace(fields=lambda _: fields))).body)
+    assert (chart["from"] * 10**6, chart["step"] * 10**6) == (START_NS + HOUR_NS, HOUR_NS)
+    assert (chart["series"][0]["low"], chart["series"][0]["high"]) == ([0, 0], [59, 59])
 
 
 def test_windows_never_get_widened_spans():
