@@ -5,12 +5,9 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
-from typing import Final
 
 from gateway.core.formats import FORMATS
 from gateway.disk.state_directory import INSTALLED_UPDATES
-
-_VARIABLE: Final = "EDGE_GATEWAY_FORMATS"
 
 
 def version_to_write(name: str) -> int:
@@ -20,7 +17,9 @@ def version_to_write(name: str) -> int:
     start.
     """
     newest = FORMATS[name].newest
-    limits = dict(limit.partition("=")[::2] for limit in os.environ.get(_VARIABLE, "").split(","))
+    limits = dict(
+        limit.partition("=")[::2] for limit in os.environ.get("EDGE_GATEWAY_FORMATS", "").split(",")
+    )
     return min(newest, int(limits.get(name, newest)))
 
 
@@ -30,7 +29,7 @@ def is_on_probation() -> bool:
     Unlike the format limits, this ends as soon as the release is confirmed: a fleet update then becomes the
     last good release, and a sealed image loses the file that set the limits.
     """
-    if _VARIABLE not in os.environ:
+    if not os.environ.get("EDGE_GATEWAY_FORMATS"):
         return False
     release = Path(sys.prefix).resolve()
     if release.parent.name == "releases":

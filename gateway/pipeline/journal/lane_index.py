@@ -121,7 +121,7 @@ def _from_footer(segment: Segment) -> SegmentIndex | None:
     try:
         metadata = codec.decode_segment(segment.note) if segment.note else None
         if metadata is None or metadata.places is None or metadata.columnar is None:
-            return metadata and metadata.places
+            return None if metadata is None else metadata.places
         chunks = codec.decode_chunks(metadata.columnar.chunks)
     except msgspec.DecodeError:
         return None
