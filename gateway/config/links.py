@@ -284,10 +284,9 @@ def resolve_file_paths(model: ModelT, node: Node, position: FilePosition, errors
     Each path is resolved relative to the file that contains it.
     """
     update: dict[str, str | list[str]] = {}
-    for name, field in type(model).model_fields.items():
-        reference, key = file_reference(field), field.alias or name
+    for name, key, reference in _file_fields(type(model)):
         value = getattr(model, name)
-        if reference is None or value is None:
+        if value is None:
             continue
         if isinstance(value, list):
             positions = [locate(node, (key, index), position) for index in range(len(value))]
@@ -302,19 +301,24 @@ def resolve_file_paths(model: ModelT, node: Node, position: FilePosition, errors
 
 def named_files(model: Model) -> Iterator[tuple[str, FileRef]]:
     """Yield each file path in a model's direct fields, with the field's `FileRef` annotation."""
-    for name, field in type(model).model_fields.items():
-        reference, value = file_reference(field), getattr(model, name)
-        if reference is not None and value:
+    for name, _key, reference in _file_fields(type(model)):
+        if value := getattr(model, name):
             yield from ((path, reference) for path in (value if isinstance(value, list) else [value]))
 
 
-@cache
 def has_file_fields(model: type[Model]) -> bool:
-    """Return whether a model has file path fields.
+    """Return whether a model has file path fields."""
+    return bool(_file_fields(model))
 
-    Cached, because there are many devices and most have none.
-    """
-    return any(file_reference(field) is not None for field in model.model_fields.values())
+
+@cache
+def _file_fields(model: type[Model]) -> tuple[tuple[str, str, FileRef], ...]:
+    """Return the name, key and annotation of each file path field. Cached: a site may have many links."""
+    return tuple(
+        (name, field.alias or name, reference)
+        for name, field in model.model_fields.items()
+        if (reference := file_reference(field)) is not None
+    )
 
 
 def _absolute(value: str, reference: FileRef, position: FilePosition, errors: Collector) -> str:

@@ -28,7 +28,7 @@ class ReportedFaults:
 
     def __init__(self, register: AlarmRegister) -> None:
         self._register: Final = register
-        self._sets: dict[tuple[str, str], dict[str, Alarm]] = {}  # (device, part) → alarms by fault code
+        self._sets: dict[str, dict[str, dict[str, Alarm]]] = {}  # by device, part and fault code
         self.dropped = 0  # faults dropped because the limit was reached
         self._count = 0
 
@@ -37,7 +37,7 @@ class ReportedFaults:
 
     def report(self, device: str, faults: Collection[Fault], part: str, now: ClockReading) -> None:
         """Replace the active faults of one part of a device. See `ReportedAlarms.report`."""
-        by_code = self._sets.setdefault((device, part), {})
+        by_code = self._sets.setdefault(device, {}).setdefault(part, {})
         codes = {fault.code: fault for fault in faults}
         for code, alarm in list(by_code.items()):
             if code not in codes:
@@ -61,21 +61,25 @@ class ReportedFaults:
         """Return the active faults of one part of a device. See `ActiveFaults.active_faults`."""
         return [
             Fault(code=code, text=alarm.spec.text, priority=alarm.spec.priority)
-            for code, alarm in self._sets.get((device, part), {}).items()
+            for code, alarm in self._sets.get(device, {}).get(part, {}).items()
             if alarm.state.is_active
         ]
 
     def lost(self, device: str, now: ClockReading) -> None:
         """Mark a device's alarms as bad because communication is lost. See `ReportedAlarms.lost`."""
-        for (name, _part), by_code in self._sets.items():
-            for alarm in by_code.values() if name == device else ():
+        for by_code in self._sets.get(device, {}).values():
+            for alarm in by_code.values():
                 self._register.mark_bad_value(alarm, Reading(quality=BAD | COMM_LOST), now)
 
     def remove_normal(self, now: ClockReading) -> None:
         """Remove the alarms that have cleared and been acknowledged."""
-        for by_code in self._sets.values():
+        for _part, by_code in self._parts():
             for code in list(by_code):
                 self._remove_if_normal(by_code, code, now)
+
+    def _parts(self) -> list[tuple[str, dict[str, Alarm]]]:
+        """Return each part of each device with its alarms."""
+        return [item for by_part in self._sets.values() for item in by_part.items()]
 
     def _remove_if_normal(self, by_code: dict[str, Alarm], code: str, now: ClockReading) -> None:
         if not by_code[code].is_listed:
@@ -88,9 +92,9 @@ class ReportedFaults:
         """Yield the definitions of the alarms that `devices` have reported, and discard those of other
         devices.
         """
-        self._sets = {key: by_code for key, by_code in self._sets.items() if key[0] in devices}
-        self._count = sum(map(len, self._sets.values()))
-        for by_code in self._sets.values():
+        self._sets = {device: by_part for device, by_part in self._sets.items() if device in devices}
+        self._count = sum(len(by_code) for _part, by_code in self._parts())
+        for _part, by_code in self._parts():
             yield from (alarm.spec for alarm in by_code.values())
 
     def to_saved(self) -> tuple[SavedFault, ...]:
@@ -98,7 +102,7 @@ class ReportedFaults:
         return tuple(
             [
                 SavedFault(alarm.spec.name, part)
-                for (_device, part), by_code in self._sets.items()
+                for part, by_code in self._parts()
                 for alarm in by_code.values()
                 if alarm.is_listed
             ]
@@ -118,7 +122,8 @@ class ReportedFaults:
                 source=state.source, condition=state.condition, priority=state.priority, text=state.text
             )
             code = state.condition.removeprefix(_prefix(part))
-            self._sets.setdefault((state.source, part), {})[code] = self._register.add(spec, state)
+            by_code = self._sets.setdefault(state.source, {}).setdefault(part, {})
+            by_code[code] = self._register.add(spec, state)
             self._count += 1
 
 

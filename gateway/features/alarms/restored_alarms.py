@@ -4,7 +4,7 @@ cleared.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import TypeAlias
 
 import msgspec
@@ -28,12 +28,9 @@ class _Subject(msgspec.Struct, frozen=True):
     kinds: tuple[ComponentKind, ...] = ()
     code: str | None = None  # the `component_code` of its name; None selects all of these kinds
 
-    def select(self, report: HealthReport) -> list[Verdict]:
-        return [
-            verdict
-            for verdict in report.verdicts
-            if verdict.facts.kind in self.kinds and self.code in {None, component_code(verdict.facts.name)}
-        ]
+    def select(self, by_code: Mapping[str | None, Sequence[Verdict]]) -> list[Verdict]:
+        """Return the subject's verdicts. `by_code` has all verdicts under None."""
+        return [verdict for verdict in by_code.get(self.code, ()) if verdict.facts.kind in self.kinds]
 
     @property
     def appears_within_ns(self) -> int:
@@ -77,10 +74,15 @@ class RestoredAlarms:
 
         `faults` are the current faults, and `raised` has the keys of those that are already alarms.
         """
+        if not self._alarms:
+            return
+        by_code: dict[str | None, list[Verdict]] = {None: list(report.verdicts)}
+        for verdict in report.verdicts:
+            by_code.setdefault(component_code(verdict.facts.name), []).append(verdict)
         failing = {fault.component for fault in faults.values()}
         reported = {fault.component for key, fault in faults.items() if key in raised}
         for key, restored in list(self._alarms.items()):
-            verdicts = restored.subject.select(report)
+            verdicts = restored.subject.select(by_code)
             ids = {verdict.facts.id for verdict in verdicts}
             is_missing = not ids and now_ns < restored.restored_ns + restored.subject.appears_within_ns
             is_starting = any(verdict.state is ComponentState.STARTING for verdict in verdicts)

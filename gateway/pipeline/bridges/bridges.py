@@ -112,9 +112,8 @@ class Bridges(FlowService[BridgePlan]):
             if route not in self.active_routes:
                 active.lane.discard(active)
                 active.state = "gone"
-        self._lanes = {
-            name: lane for name, lane in self._lanes.items() if lane.waiting or self._has_route_to(lane)
-        }
+        in_use = {active.lane for active in self.active_routes.values()}
+        self._lanes = {name: lane for name, lane in self._lanes.items() if lane.waiting or lane in in_use}
 
     def _active_route(self, route: Route, previous: Mapping[Route, ActiveRoute]) -> ActiveRoute:
         device = route.target.device
@@ -134,9 +133,6 @@ class Bridges(FlowService[BridgePlan]):
             active.state = "idle"
         self.active_routes[route] = active
         return active
-
-    def _has_route_to(self, lane: Lane) -> bool:
-        return any(active.lane is lane for active in self.active_routes.values())
 
     def drain_pending(self) -> dict[str, Value]:
         """Remove and return the queued values, keyed by device/tag."""

@@ -86,6 +86,7 @@ class RuleCompiler:
         self._rules = {**(leaving or {}), **{stream_name(rule): (rule,) for rule in site.publish}}
         self._events = {**(leaving_events or {}), **{rule.stream: rule for rule in site.events}}
         self._translators: dict[str, Translator] = {}
+        self._labelled: dict[Layout, Layout] = {}  # each layout with the current labels
         self._routes: dict[tuple[str, Layout], tuple[Route, ...]] = {}
 
     def routes(self, stream: str, layout: Layout) -> tuple[Route, ...]:
@@ -101,7 +102,9 @@ class RuleCompiler:
         if (events := self._events.get(stream)) is not None:
             return (self._event_route(events),)
         rules = self._rules.get(stream, ())
-        tries = [(rule, with_current_labels(layout, self._site)) for rule in rules]
+        if layout not in self._labelled:
+            self._labelled[layout] = with_current_labels(layout, self._site)
+        tries = [(rule, self._labelled[layout]) for rule in rules]
         # fall back to the recorded layout: a topic may use a removed attribute
         tries += [(rules[-1], layout)] if rules else []
         for number, (rule, candidate) in enumerate(tries, 1):

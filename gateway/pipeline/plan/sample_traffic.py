@@ -104,10 +104,12 @@ def periods_of(compiled: Compiled, costs: list[LinkCost]) -> dict[Layout, float]
     if compiled.windows is not None:
         for group in compiled.windows.groups:
             periods[group.layout] = group.publish_interval_ns or REPORTED_EVERY_NS
+    shortest: dict[str, float] = {}  # by scan class
+    for layout, period_ns in periods.items():
+        shortest[layout.scan] = min(period_ns, shortest.get(layout.scan, period_ns))
     for layout in compiled.virtual.layouts:  # calculated as often as their inputs are read
         scan = compiled.site.scans.get(layout.scan)
-        of_class = [period_ns for other, period_ns in periods.items() if other.scan == layout.scan]
         own_ns = scan.every_ns if scan is not None else 0
-        periods[layout] = own_ns or min(of_class, default=REPORTED_EVERY_NS)
+        periods[layout] = own_ns or shortest.get(layout.scan, REPORTED_EVERY_NS)
     periods |= {block.layout: periods[block.source] for block in compiled.tallies}
     return periods

@@ -114,7 +114,8 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
     is_compacted = site.journal.history is not None and site.journal.history.compact
     for lane in (*LANES, Priority.SPILLED):
         lane_streams = [entry for entry in streams if entry[1].lane is lane and entry[1].columns]
-        flows = [flow for _name, stream, *_ in lane_streams for flow in flows_of(stream, periods_ns, share)]
+        by_stream = [list(flows_of(stream, periods_ns, share)) for _name, stream, *_ in lane_streams]
+        flows = [flow for stream_flows in by_stream for flow in stream_flows]
         estimate = _Lane(site, flows)
         if lane is not Priority.SPILLED:  # the spilled lane is written only while the uplink lags
             commits += estimate.commits_per_s
@@ -126,8 +127,8 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
         compaction += compacted_per_s * COMPACTION_PASSES
         uncompressed += estimate.uncompressed_per_s
         packed += estimate.records_per_s_bytes
-        for name, stream, limit, max_age_ns in lane_streams:
-            records = sum(flow.per_s for flow in flows if flow.stream is stream)
+        for (name, stream, limit, max_age_ns), stream_flows in zip(lane_streams, by_stream, strict=True):
+            records = sum(flow.per_s for flow in stream_flows)
             size = estimate.byte_rate(stream)
             stored_per_s = (name == "history" and compacted_per_s) or estimate.records_per_s_bytes
             fills_s = limit / stored_per_s if stored_per_s else None
@@ -175,7 +176,8 @@ class _Lane:
             self._uncompressed_by_stream[flow.stream.name] = (
                 self._uncompressed_by_stream.get(flow.stream.name, 0.0) + size * flow.per_s
             )
-            definitions[flow.layout] = sample.definition(flow.layout)
+            if flow.layout not in definitions:
+                definitions[flow.layout] = sample.definition(flow.layout)
         self.uncompressed_per_s = sum(self._uncompressed_by_stream.values())
         self._compression_ratio = sample.compression_ratio(flows, rate / min(at_most, rate)) if rate else 1.0
         self.records_per_s_bytes = self.uncompressed_per_s * self._compression_ratio

@@ -73,7 +73,7 @@ class DevicePlan:
         self._has_time_quality = any(source is Source.TIME_QUALITY for _, source in fields)
         self._part = next((name for name, source in fields if source is Source.PART), None)
         self._selected = None if columns is None else frozenset(columns)
-        self._tags = tuple(point.tag for point in layout.points)
+        self._tags = tuple(layout.index)
         self._pick = picker(columns)
         published = self._tags if columns is None else tuple(self._tags[column] for column in columns)
         self._nest = rule.nest

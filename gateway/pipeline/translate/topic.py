@@ -157,7 +157,8 @@ def fill(text: str, values: Mapping[str, str], *, key: str) -> str:
 
 def attribute_names(layout: Layout) -> frozenset[str]:
     """Return the names of all attributes that any point of the layout has."""
-    return frozenset(layout.attributes).union(name for point in layout.points for name, _ in point.attributes)
+    points = layout.declared_points
+    return frozenset(layout.attributes).union([name for point in points for name, _ in point.attributes])
 
 
 def _owner(values: Mapping[str, str]) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from gateway.pipeline.journal.bounds import Extent
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.runtime.store import CURSOR_SAVE_MS
@@ -20,6 +21,16 @@ from tests.pipeline.journal.support import (
     read_all,
     reopen,
 )
+
+
+def test_requesting_a_cursor_does_not_check_all_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    bench, checked, excess = Bench(FaultyFileSystem()), [], Extent.excess
+    monkeypatch.setattr(Extent, "excess", lambda self, cursor: checked.append(cursor) or excess(self, cursor))
+    cursors = [bench.cursor(f"c{number}") for number in range(5)]
+    assert checked == cursors
+    bench.put(1)
+    assert checked[5:10] == cursors
+    bench.journal.close()
 
 
 def test_segments_that_every_cursor_passed_are_deleted_and_no_others() -> None:
