@@ -161,7 +161,7 @@ def _many_tags(folder: Path, from_ns: int, figures: Figures) -> None:
 def _trend_s(
     journal: Journal, tags: Sequence[str], plant: Plant, every: str, repeats: int = REPEATS
 ) -> float:
-    historian, now = journal.historian(), RunningEpoch(plant.to_ns, journal.epoch)
+    historian, now = journal.historian(), RunningEpoch(plant.to_ns + HOUR_NS, journal.epoch)
     parameters = {"from": rfc3339(plant.from_ns), "to": rfc3339(plant.to_ns), "every": every}
     return _median_s(lambda: _query(historian, tags, parameters, now), time.process_time, repeats)
 
