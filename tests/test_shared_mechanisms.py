@@ -25,7 +25,7 @@ MECHANISMS = {
     ),
     r"create_subprocess_": (
         "gateway/aio/children.py",
-        "drivers/dicom/process.py",  # the child outlives the call that starts it
+        "drivers/dicom/host.py",  # the child outlives the call that starts it
         "gateway/api/management/jobs.py",  # a request kills the child's whole process group
     ),
     r"os\.f(?:data)?sync": (

@@ -22,6 +22,7 @@ from drivers.dicom.process import (
     COMMITTING,
     STEP_LISTENERS,
     DicomProcess,
+    Placement,
     ProcessDiedError,
     connection_settings,
 )
@@ -68,6 +69,7 @@ class DicomDestination:
         if model.procedure_steps:
             STEP_LISTENERS.add(self)
         self._process: DicomProcess | None = None
+        self._placement: Final = Placement(f"destination {model.title} at {model.host}")
         self._lost: tuple[object, int] = (None, 0)  # (document ID, associations lost while sending it)
         self._may_abort_everything = False  # aborts dead-lettered an object; none stored since
         self._out_of_resources: Final = OutOfResources()
@@ -188,7 +190,7 @@ class DicomDestination:
         raise _postpone_error(error)
 
     def close(self) -> None:
-        """Stop the DICOM process and the worker thread."""
+        """Disconnect from the archive and stop the worker thread."""
         if self._commitments is not None:
             self._commitments.close()
         COMMITTING.discard(self)
@@ -246,13 +248,12 @@ class DicomDestination:
             settings: Message = {
                 **connection_settings(model),
                 "role": "send",
-                "folder": str(self._folder),
                 # some archives report only on the same association
                 "idle_s": model.timeout_ns / 1e9 if model.commit else IDLE_S,
                 "commit": model.commit,
                 "deidentify": model.deidentify,
             }
-            process = DicomProcess(settings, self._handle)
+            process = DicomProcess(settings, self._handle, self._placement)
             await process.start()
             self._process = process
         return process

@@ -10,7 +10,7 @@ from typing import Any, Final
 from drivers.dicom.child.channel import Message
 from drivers.dicom.config import DicomDestination as DicomDestinationModel
 from drivers.dicom.config import FetchKeys
-from drivers.dicom.process import RECEIVERS, DicomProcess, connection_settings
+from drivers.dicom.process import RECEIVERS, DicomProcess, Placement, connection_settings
 from drivers.dicom.wire.terms import OUT_OF_RESOURCES
 from drivers.dicom.worklist.orders import EntryReader
 from gateway.core.document import DocumentKind
@@ -38,6 +38,7 @@ class FetchDestination:
         self._folder = Path()
         self._types: Mapping[str, DocumentKind] = {}
         self._process: DicomProcess | None = None
+        self._placement: Final = Placement(f"fetching from {model.title} at {model.host}")
 
     def set_state_dir(self, state: Path) -> None:
         """Set the directory that buffers fetched objects on disk rather than in memory."""
@@ -65,7 +66,7 @@ class FetchDestination:
         return None
 
     def close(self) -> None:
-        """Stop the DICOM process."""
+        """Disconnect from the archive."""
         if self._process is not None:
             self._process.stop("the gateway is closing the connection")
 
@@ -101,7 +102,7 @@ class FetchDestination:
                 "modalities": list(self._keys.modalities),
                 "studies": self._keys.studies,
             }
-            process = DicomProcess(settings, self._store)
+            process = DicomProcess(settings, self._store, self._placement)
             await process.start()
             self._process = process
         return process

@@ -1,4 +1,4 @@
-"""Starts a DICOM child process and exchanges messages with it."""
+"""Runs a source or destination in the DICOM child process and exchanges messages with it."""
 
 from __future__ import annotations
 
@@ -8,12 +8,13 @@ import json
 import logging
 import socket
 from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
 
 from drivers.dicom.child.channel import MESSAGE_BYTES_MAX, Message, encode
 from drivers.dicom.config import DicomDestination
-from gateway.aio.children import python_command
+from drivers.dicom.host import START_TIMEOUT_S, ProcessHost, attach
 from gateway.aio.tls import TlsFileError, client_context
 from gateway.client.link_keys import named_files
 from gateway.config.tls_keys import TlsKeys
@@ -30,7 +31,7 @@ STEP_LISTENERS: Final[set[object]] = set()
 
 
 class ProcessDiedError(LinkError):
-    """The DICOM process exited unexpectedly while handling a request."""
+    """The DICOM process crashed or hung while handling a request, and no other endpoint can be the cause."""
 
 
 class Receiver(Protocol):
@@ -47,8 +48,6 @@ class Receiver(Protocol):
 
 
 RECEIVERS: Final[set[Receiver]] = set()
-START_TIMEOUT_S: Final = 60.0  # importing the library takes seconds on small hardware
-STOP_TIMEOUT_S: Final = 3.0
 
 
 def connection_settings(model: DicomDestination) -> Message:
@@ -78,48 +77,55 @@ def tls_settings(model: TlsKeys) -> dict[str, str | None] | None:
     return {"ca": model.ca, "cert": model.cert, "key_file": model.key_file}
 
 
-class DicomProcess:
-    """A DICOM child process. It cannot be restarted: once `lost` is done, create a new one."""
+@dataclass
+class Placement:
+    """The process in which an endpoint runs. An endpoint keeps this for as long as it is configured.
 
-    def __init__(self, settings: Message, handle: Callable[[Message], Awaitable[Message | None]]) -> None:
+    A crash of the shared process does not show which endpoint caused it. Each endpoint that was busy gets a
+    process of its own, where a further crash identifies the object and affects no other endpoint.
+    """
+
+    endpoint: str  # describes the endpoint in the log
+    is_isolated: bool = False
+
+
+class DicomProcess:
+    """One endpoint's part of a DICOM process. It cannot be restarted: once `lost` is done, create another."""
+
+    def __init__(
+        self, settings: Message, handle: Callable[[Message], Awaitable[Message | None]], placement: Placement
+    ) -> None:
         """`handle` is called for each request or notification from the process, and returns the response or
         None.
         """
         self.lost: Final[asyncio.Future[str]] = asyncio.get_running_loop().create_future()
+        self.failure = ""  # why the endpoint ended, unless the gateway stopped it
         self._settings: Final = settings
         self._handle: Final = handle
+        self._placement: Final = placement
         self._numbers: Final = itertools.count(1)
         self._waiting: Final[dict[int, asyncio.Future[Message]]] = {}
         self._tasks: Final[set[asyncio.Task[None]]] = set()
         self._ready: Final = asyncio.Event()
         self._socket: socket.socket | None = None
-        self._process: asyncio.subprocess.Process | None = None
+        self._host: ProcessHost | None = None
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the process may be working for this endpoint. An idle source is stopped altogether."""
+        is_waiting = any(not response.done() for response in self._waiting.values())
+        return is_waiting or self._settings["role"] == "receive" or not self._ready.is_set()
 
     async def start(self) -> None:
-        """Start the process and wait until it is ready. Raises `LinkError`."""
-        parent_end, child_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        parent_end.setblocking(False)
-        for end in (parent_end, child_end):
-            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * MESSAGE_BYTES_MAX)
-        command = python_command("-m", "drivers.dicom.child", str(child_end.fileno()))
+        """Start the endpoint, in a new process if necessary, and wait for it. Raises `LinkError`."""
+        self._host, self._socket = attach(self, is_isolated=self._placement.is_isolated)
+        self._host.watch()
+        asyncio.get_running_loop().add_reader(self._socket.fileno(), self._read)
         try:
-            self._process = await asyncio.create_subprocess_exec(
-                *command,
-                pass_fds=(child_end.fileno(),),
-                stdin=asyncio.subprocess.DEVNULL,
-                start_new_session=True,
-            )
-        except OSError as error:
-            parent_end.close()
-            raise LinkError(f"cannot start the DICOM process: {error.strerror}") from error
-        except asyncio.CancelledError:
-            parent_end.close()
+            self._send(self._settings)
+        except LinkError:
+            self.stop("its settings could not be sent")
             raise
-        finally:
-            child_end.close()
-        self._socket = parent_end
-        asyncio.get_running_loop().add_reader(parent_end.fileno(), self._read)
-        self._send(self._settings)
         ready = self._spawn(self._ready.wait())
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
@@ -148,42 +154,58 @@ class DicomProcess:
     async def request(self, message: Message) -> Message:
         """Send a request and return the response.
 
-        Raises `LinkError`, or `ProcessDiedError` if the process crashes.
+        Raises `LinkError`, or `ProcessDiedError` if the request may have crashed the process.
         """
         number = next(self._numbers)
         response: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
         self._waiting[number] = response
         try:
             self._send({**message, "number": number})
+            if self._host is not None:
+                self._host.watch()
             return await response
         finally:
             self._waiting.pop(number, None)
 
     def stop(self, reason: str, error: type[LinkError] = LinkError) -> None:
-        """Stop the process. Pending requests raise `error`."""
+        """Stop the endpoint, and the process if it has no other. Pending requests raise `error`."""
         parent_end, self._socket = self._socket, None
         if parent_end is not None:
             asyncio.get_running_loop().remove_reader(parent_end.fileno())
-            parent_end.close()  # the process exits when it sees EOF
+            parent_end.close()  # the endpoint disconnects from its peers when it sees EOF
         if not self.lost.done():
             self.lost.set_result(reason)
         for response in self._waiting.values():
             if not response.done():
                 response.set_exception(error(f"the DICOM process ended: {reason}"))
-        if self._process is not None:
-            self._spawn(self._end(self._process))
-            self._process = None
+        host, self._host = self._host, None
+        if host is not None:
+            host.detach(self)
+
+    def process_died(self, reason: str, *, was_alone: bool) -> None:
+        """Report a crash or hang of the process, and stop. See `Endpoint.process_died`."""
+        self._read()  # an object whose response has already arrived must not be sent again
+        if self.lost.done():
+            return
+        self._placement.is_isolated |= self._ready.is_set() and self.is_busy
+        if was_alone:
+            self._fail(reason, ProcessDiedError)
+        else:
+            self._fail(f"{reason} (shared with other sources or destinations)", LinkError)
 
     # Helpers
 
-    @staticmethod
-    async def _end(process: asyncio.subprocess.Process) -> None:
-        try:
-            async with asyncio.timeout(STOP_TIMEOUT_S):
-                await process.wait()
-        except TimeoutError:
-            process.kill()
-            await process.wait()
+    def _fail(self, reason: str, error: type[LinkError]) -> None:
+        self.failure = f"the DICOM process ended: {reason}"
+        _log.warning(
+            "the DICOM process ended and is restarted when needed",
+            extra={
+                "endpoint": self._placement.endpoint,
+                "reason": reason,
+                "next_process": "separate" if self._placement.is_isolated else "shared",
+            },
+        )
+        self.stop(reason, error)
 
     def _spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         task = asyncio.get_running_loop().create_task(work)
@@ -206,17 +228,24 @@ class DicomProcess:
                 data = parent_end.recv(MESSAGE_BYTES_MAX)
             except BlockingIOError:
                 return
+            except (
+                ConnectionResetError
+            ):  # it exited with unread messages; its own last messages can still be read
+                continue
             except OSError as error:
-                self.stop(error.strerror or "socket error")
+                self._fail(error.strerror or "socket error", LinkError)
                 return
             if not data:
-                self.stop("unexpected exit", ProcessDiedError)
+                if self._host is not None:
+                    self._host.fail("unexpected exit")
                 return
             self._dispatch(json.loads(data))
 
     def _dispatch(self, message: Message) -> None:
         if message.get("tell") == "ready":
             self._ready.set()
+        elif message.get("tell") == "failed":
+            self._fail(message["reason"], LinkError)
         elif "answers" in message:
             response = self._waiting.get(message["answers"])
             if response is not None and not response.done():

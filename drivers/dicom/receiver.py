@@ -28,6 +28,7 @@ from drivers.dicom.process import (
     REPORT_LISTENERS,
     STEP_LISTENERS,
     DicomProcess,
+    Placement,
     tls_settings,
 )
 from drivers.dicom.rights import Caller, Rights
@@ -71,6 +72,7 @@ class DicomReceiver:
         self._index_path = self._folder.with_suffix(".index")
         self._state = self._folder
         self._process: DicomProcess | None = None
+        self._placement: Final = Placement(f"source on {model.listen}")
         self._starting: Final = asyncio.Lock()
         self._numbers: Final = count(1)
         self._associations: Final = Associations(model.associations, per_caller=model.per_caller)
@@ -130,8 +132,12 @@ class DicomReceiver:
             yield self._index.component(source)
 
     def warnings(self) -> tuple[str, ...]:
-        """Return a warning for each modality whose last worklist response was incomplete."""
-        return tuple(self._incomplete.values())
+        """Return a warning for each modality whose last worklist response was incomplete.
+
+        A crash of the DICOM process is included until the next caller has restarted it.
+        """
+        failure = "" if self._process is None else self._process.failure
+        return (*self._incomplete.values(), *([failure] if failure else []))
 
     def _record_skipped(self, caller: str, skipped: int, reason: str) -> None:
         previous = self._incomplete.pop(caller, "")
@@ -278,7 +284,9 @@ class DicomReceiver:
                         (title, address.host, address.port) for title, address in model.move_to.items()
                     ],
                 }
-                process = DicomProcess(settings, lambda message: self._handle(message, intake))
+                process = DicomProcess(
+                    settings, lambda message: self._handle(message, intake), self._placement
+                )
                 await process.start()
                 self._process = process
                 process.lost.add_done_callback(lambda _lost: self._release_callers())

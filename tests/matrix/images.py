@@ -18,8 +18,9 @@ from pydicom.uid import generate_uid
 from pynetdicom import build_context
 
 from drivers.dicom.documents import DicomDocuments
+from drivers.dicom.host import STOP_TIMEOUT_S, ProcessHost
 from drivers.dicom.index import ObjectIndex
-from drivers.dicom.process import STOP_TIMEOUT_S, DicomProcess
+from drivers.dicom.process import DicomProcess
 from drivers.dicom.tools.peer import Peer as Association
 from drivers.dicom.tools.simulation import scan
 from drivers.dicom.wire.terms import PATIENT_ROOT_FIND
@@ -100,9 +101,7 @@ class ImagePlant(Plant):
     async def _start_peers(self, stack: contextlib.AsyncExitStack) -> None:
         await super()._start_peers(stack)
         stack.enter_context(patch.object(DicomProcess, "start", _in_real_time(DicomProcess.start)))
-        stack.enter_context(
-            patch.object(DicomProcess, "_end", staticmethod(_in_real_time(DicomProcess._end)))
-        )
+        stack.enter_context(patch.object(ProcessHost, "_end", staticmethod(_in_real_time(ProcessHost._end))))
         stack.push_async_callback(asyncio.sleep, STOP_TIMEOUT_S + 1)  # the process ends after the gateway
 
     async def _block(self, component: str, fault: Fault, repairs: contextlib.AsyncExitStack) -> None:

@@ -184,8 +184,8 @@ class StoredObject(Dataset):
 class ArchiveAE(WaitingAE):
     """An AE whose outgoing associations stream `StoredObject` from disk, and use TLS if the source does."""
 
-    def __init__(self, ae_title: str, tls: dict[str, str] | None) -> None:
-        super().__init__(ae_title)
+    def __init__(self, ae_title: str, tls: dict[str, str] | None, folder: Path | None = None) -> None:
+        super().__init__(ae_title, folder=folder)
         self._tls: Final = tls
 
     def associate(self, addr: Any, port: int, *args: Any, **kwargs: Any) -> Association:

@@ -138,6 +138,7 @@ class CallerAssociation(Association):
 
     def run_reactor(self) -> None:
         """Negotiate the association and then serve it. Runs in the association's first thread."""
+        cast("WaitingSocket", self.dul.socket).track()
         try:
             self.dul.start()
             request: object = self.dul.receive_pdu(wait=True, timeout=self.acse_timeout)
@@ -208,14 +209,16 @@ class IdleAssociations:
 
     def __init__(self, timeout_s: float) -> None:
         self._timeout_s: Final = timeout_s
-        self._selector: Final = selectors.DefaultSelector()
+        self._selector: selectors.BaseSelector | None = None  # exists while the thread runs
         self._until: Final[dict[CallerAssociation, float]] = {}
         self._lock: Final = threading.Lock()
-        threading.Thread(target=self._wait, daemon=True).start()
 
     def add(self, association: CallerAssociation) -> None:
         """Start watching an association whose threads have exited."""
         with self._lock:
+            if self._selector is None:
+                self._selector = selectors.DefaultSelector()
+                threading.Thread(target=self._wait, args=(self._selector,), daemon=True).start()
             self._until[association] = time.monotonic() + self._timeout_s - THREAD_IDLE_S
             self._selector.register(_socket_of(association), selectors.EVENT_READ, association)
 
@@ -225,20 +228,26 @@ class IdleAssociations:
         If so, the caller must restart its threads.
         """
         with self._lock:
-            if self._until.pop(association, None) is None:
+            if self._selector is None or self._until.pop(association, None) is None:
                 return False
             self._selector.unregister(_socket_of(association))
             return True
 
-    def _wait(self) -> None:
+    def _wait(self, selector: selectors.BaseSelector) -> None:
+        """Watch the sockets until no association is idle."""
         while True:
-            for key, _ in self._selector.select(POLL_S):
+            for key, _ in selector.select(POLL_S):
                 if self.remove(key.data):
                     key.data.resume()
             now = time.monotonic()
             for association in [candidate for candidate, until in list(self._until.items()) if until <= now]:
                 if self.remove(association):
                     association.end()
+            with self._lock:
+                if not self._until:
+                    selector.close()
+                    self._selector = None
+                    return
 
 
 def _socket_of(association: CallerAssociation) -> socket.socket:

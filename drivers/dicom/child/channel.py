@@ -6,6 +6,8 @@ as ancillary data with its message.
 
 from __future__ import annotations
 
+import contextlib
+import errno
 import itertools
 import json
 import socket
@@ -33,6 +35,8 @@ class Channel:
     def notify(self, message: Message) -> None:
         """Send a message that needs no response. Raises `OSError` if the gateway has closed the channel."""
         with self._sending:
+            if self._socket.fileno() < 0:
+                raise BrokenPipeError(errno.EPIPE, "the channel is closed")
             self._socket.send(encode(message))
 
     def request(self, message: Message) -> Message:
@@ -48,15 +52,25 @@ class Channel:
             raise ConnectionError("the gateway closed the channel")
         return response
 
+    def close(self) -> None:
+        """Close the channel and make pending requests raise. Only the reading thread may call this."""
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)  # wakes blocked senders
+        with self._sending:
+            self._socket.close()
+        for event, _ in list(self._waiting.values()):
+            event.set()
+
     def read(self) -> tuple[Message, list[int]] | None:
         """Return the next message that is not a response, with its file descriptors, or None when the channel
         closes.
         """
         while True:
-            data, sockets, _flags, _address = socket.recv_fds(self._socket, MESSAGE_BYTES_MAX, 1)
+            try:
+                data, sockets, _flags, _address = socket.recv_fds(self._socket, MESSAGE_BYTES_MAX, 1)
+            except ConnectionResetError:  # closed with unread messages
+                return None
             if not data:
-                for event, _ in list(self._waiting.values()):
-                    event.set()
                 return None
             message = json.loads(data)
             if "answers" not in message:

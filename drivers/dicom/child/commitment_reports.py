@@ -12,12 +12,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from pydicom.dataset import Dataset
-from pynetdicom import AE, build_role, evt
+from pynetdicom import build_role, evt
 from pynetdicom.association import Association
 from pynetdicom.presentation import build_context
 
 from drivers.dicom.child.callers import caller_of
 from drivers.dicom.child.commitments import INSTANCE
+from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.committed import CommittedObjects
 from drivers.dicom.rights import Rights
 from drivers.dicom.wire.terms import COMMITMENT, NOT_AUTHORISED
@@ -63,7 +64,7 @@ class CommitmentReports:
     """Handles the storage commitment requests of one source. One thread polls all pending requests."""
 
     def __init__(
-        self, ae: AE, rights: Rights, settings: Mapping[str, Any], pending: Callable[[int], None]
+        self, ae: WaitingAE, rights: Rights, settings: Mapping[str, Any], pending: Callable[[int], None]
     ) -> None:
         """`pending(count)` is called whenever the number of outstanding reports changes."""
         self._ae: Final = ae
@@ -98,6 +99,8 @@ class CommitmentReports:
         try:
             while True:
                 with self._lock:
+                    if self._ae.connections.is_closed:
+                        self._requests.clear()
                     self._is_polling = bool(self._requests)
                     requests = list(self._requests)
                 if not requests:

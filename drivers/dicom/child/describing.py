@@ -9,15 +9,16 @@ import io
 import os
 import sys
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
-from pydicom import dcmread
-from pydicom.dataset import Dataset
 
-from drivers.dicom.child.chinese import handle_gb2312_escapes
+from drivers.dicom.child.libraries import import_pydicom
 from gateway.core.document import ShownField, ShownPart
 from gateway.core.formatting import truncate
+
+if TYPE_CHECKING:
+    from pydicom.dataset import Dataset
 
 NICE: Final = 10
 TEXT_MAX: Final = 2000  # characters per value
@@ -27,6 +28,8 @@ _BYTES: Final = frozenset({"OB", "OD", "OF", "OL", "OV", "OW", "UN"})
 
 def parts(data: bytes) -> tuple[ShownPart, ...]:
     """Return the file meta information and the attributes that precede the pixel data."""
+    from pydicom import Dataset, dcmread  # after `import_pydicom`
+
     data_set = dcmread(io.BytesIO(data), stop_before_pixels=True)
     header = getattr(data_set, "file_meta", Dataset())
     return (
@@ -58,5 +61,5 @@ def _text(value: Any) -> str:
 
 if __name__ == "__main__":
     os.nice(NICE)
-    handle_gb2312_escapes()
+    import_pydicom()
     sys.stdout.buffer.write(msgspec.msgpack.encode(parts(sys.stdin.buffer.read())))

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any, Final
 
 from pydicom.dataset import Dataset
-from pynetdicom import _config, evt
+from pynetdicom import evt
 
 from drivers.dicom.child.associating import tls_arguments
 from drivers.dicom.child.channel import Channel, Message
 from drivers.dicom.child.fetching import Archive, FetchError, fetch, find_studies
-from drivers.dicom.child.incoming_file import use_incoming_files
 from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.wire.terms import OUT_OF_RESOURCES
 
@@ -26,8 +26,6 @@ class FetchRequests:
     """Handles the gateway's fetch requests for one archive."""
 
     def __init__(self, channel: Channel, settings: Message) -> None:
-        _config.STORE_RECV_CHUNKED_DATASET = True
-        use_incoming_files()
         self._channel: Final = channel
         self._move_to: Final[str] = settings["move_to"]
         self._modalities: Final[frozenset[str]] = frozenset(settings["modalities"])
@@ -38,7 +36,8 @@ class FetchRequests:
             settings["called"],
             tls_arguments(settings["tls"], settings["host"]),
         )
-        self._ae: Final = WaitingAE(ae_title=settings["calling"])
+        self._ae: Final = WaitingAE(ae_title=settings["calling"], folder=Path(settings["folder"]))
+        self.connections: Final = self._ae.connections
         self._ae.network_timeout = self._ae.dimse_timeout = self._ae.acse_timeout = settings["timeout_s"]
         self._ae.connection_timeout = settings["timeout_s"]
 

@@ -7,12 +7,12 @@ import socket
 import ssl
 import threading
 from functools import partial
-from itertools import count
 from pathlib import Path
 from typing import Any, Final
+from uuid import uuid4
 
 from pydicom.dataset import Dataset
-from pynetdicom import _config, evt
+from pynetdicom import evt
 
 from drivers.dicom.child.archive import FIND, Archive, ArchiveAE
 from drivers.dicom.child.associating import tls_files
@@ -20,7 +20,6 @@ from drivers.dicom.child.callers import CallerAssociation, IdleAssociations, cal
 from drivers.dicom.child.channel import Channel, Message
 from drivers.dicom.child.commitment_reports import CommitmentReports
 from drivers.dicom.child.commitments import read_report
-from drivers.dicom.child.incoming_file import use_incoming_files
 from drivers.dicom.child.performed import PerformedSteps
 from drivers.dicom.child.steps import write_step
 from drivers.dicom.child.worklist import WorklistSearch
@@ -47,16 +46,13 @@ class Receiving:
     """Serves all incoming associations of one source."""
 
     def __init__(self, channel: Channel, settings: Message) -> None:
-        _config.STORE_RECV_CHUNKED_DATASET = _config.STORE_SEND_CHUNKED_DATASET = True
-        use_incoming_files()
-        _config.UNRESTRICTED_STORAGE_SERVICE = True  # accept every SOP class and transfer syntax
         self._channel: Final = channel
         self._folder: Final = Path(settings["folder"])
         self._callers: Final[dict[tuple[str, int], int]] = {}
-        self._numbers: Final = count(1)
         tls = settings["tls"]
         self._tls: Final = None if tls is None else server_context(tls_files(tls))
-        ae = ArchiveAE(settings["title"] or "ANY-SCP", settings["tls"])
+        ae = ArchiveAE(settings["title"] or "ANY-SCP", settings["tls"], self._folder)
+        self.connections: Final = ae.connections
         ae.require_called_aet = bool(settings["title"])
         self._rights: Final = Rights(settings["callers"], settings["query"], settings["worklist"])
         if settings["callers"]:
@@ -68,9 +64,7 @@ class Receiving:
         handlers: list[Any] = [(evt.EVT_C_STORE, self._store)]
         ae.add_supported_context(COMMITMENT, scu_role=True, scp_role=True)  # for reports from archives
         handlers.append((evt.EVT_N_EVENT_REPORT, self._on_commitment_report))
-        self._reports: Final = CommitmentReports(
-            ae, self._rights, settings, lambda count: channel.notify({"tell": "pending", "count": count})
-        )
+        self._reports: Final = CommitmentReports(ae, self._rights, settings, self._on_pending_reports)
         handlers.append((evt.EVT_N_ACTION, self._reports.handle_request))
         searches: dict[str, Any] = {}  # C-FIND handler by SOP class
         if settings["index"]:
@@ -161,7 +155,7 @@ class Receiving:
 
         Return whether that succeeded.
         """
-        path = self._folder / f"{next(self._numbers)}.step"
+        path = self._folder / f"{uuid4().hex}.step"
         try:
             write_step(path, instance, attributes)
         except OSError:
@@ -174,7 +168,13 @@ class Receiving:
         self._channel.notify({"tell": "report", **read_report(event)})
         return 0, None
 
+    def _on_pending_reports(self, count: int) -> None:
+        with contextlib.suppress(ConnectionError):  # the source was stopped
+            self._channel.notify({"tell": "pending", "count": count})
+
     def _on_disconnected(self, address: tuple[str, int], reason: str) -> None:
+        if self.connections.is_closed:  # the folder may already belong to this source's successor
+            return
         caller = self._callers.pop(address, None)
         if not self._callers:  # with no callers, remaining files are from aborted transfers
             with contextlib.suppress(OSError):  # the next C-STORE reports what is wrong with the folder

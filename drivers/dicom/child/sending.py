@@ -39,6 +39,7 @@ class Sending:
         _config.STORE_SEND_CHUNKED_DATASET = True
         self._settings: Final = settings
         self._ae: Final = WaitingAE(ae_title=settings["calling"])
+        self.connections: Final = self._ae.connections
         self._ae.network_timeout = self._ae.dimse_timeout = self._ae.acse_timeout = settings["timeout_s"]
         self._ae.connection_timeout = settings["timeout_s"]
         self._proposed: list[Context] = []  # proposed for recent objects, newest first

@@ -7,6 +7,7 @@ one blocks on the socket and the other on its checkpoint.
 from __future__ import annotations
 
 import contextlib
+import errno
 import queue
 import select
 import socket
@@ -14,6 +15,7 @@ import ssl
 import threading
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, Final, cast
 
 from pynetdicom import AE
@@ -22,6 +24,9 @@ from pynetdicom.dimse import DIMSEServiceProvider
 from pynetdicom.dul import DULServiceProvider
 from pynetdicom.pdu_primitives import P_DATA
 from pynetdicom.transport import AddressInformation, AssociationSocket
+
+from drivers.dicom.child.connections import Connections
+from drivers.dicom.child.incoming_file import RECEIVING, IncomingFiles
 
 WAIT_S: Final = 0.1  # maximum wait before checking whether the association has ended
 # Limit (DICOM): Size of one PDU from a peer.
@@ -92,6 +97,19 @@ class WaitingSocket(AssociationSocket):
         self._waker, self._woken = socket.socketpair()
         for end in (self._waker, self._woken):
             end.setblocking(False)
+        ae = cast("WaitingAE", association.ae)
+        self.files: Final = IncomingFiles(ae.folder)
+        self._connections: Final = ae.connections
+
+    def track(self) -> None:
+        """Let the endpoint interrupt this connection. The caller must make sure that `end` is called."""
+        self._connections.add(self)
+
+    def interrupt(self) -> None:
+        """Shut down the connection. The association's threads then end and close it."""
+        if (connection := self.socket) is not None:
+            with contextlib.suppress(OSError):  # not connected
+                socket.socket.shutdown(connection, socket.SHUT_RDWR)  # `SSLSocket.shutdown` would drop TLS
 
     def wake(self) -> None:
         """Interrupt the wait in `ready` so that a queued PDU is sent."""
@@ -108,13 +126,16 @@ class WaitingSocket(AssociationSocket):
             return True
         wait_s = WAIT_S if self.event_queue.empty() else 0.0
         try:
-            readable, _, _ = select.select([connection, self._woken], [], [], wait_s)
-            if self._woken in readable:
+            poll = select.poll()  # `select.select` fails for descriptors above 1023
+            poll.register(connection, select.POLLIN)
+            poll.register(self._woken, select.POLLIN)
+            readable = dict(poll.poll(wait_s * 1000))
+            if self._woken.fileno() in readable:
                 self._woken.recv(64)
         except (OSError, ValueError):
             self.event_queue.put("Evt17")  # the connection was closed
             return False
-        return connection in readable
+        return connection.fileno() in readable
 
     def recv(self, nr_bytes: int) -> bytearray:
         """Read `nr_bytes` bytes, or fewer if the peer has disconnected. Raises `OSError`."""
@@ -132,7 +153,9 @@ class WaitingSocket(AssociationSocket):
         return connection.recv_into(view)
 
     def end(self) -> None:
-        """Shut down and close all sockets."""
+        """Shut down and close all sockets, and close the files of unfinished objects."""
+        self._connections.discard(self)
+        self.files.close()
         for end in (self.socket, self._waker, self._woken):
             if end is not None:
                 with contextlib.suppress(OSError):
@@ -151,6 +174,8 @@ class _RequestorSocket(WaitingSocket):
 
     def send(self, bytestream: bytes) -> None:
         """Send a PDU. As in the library, a failure closes the association instead of raising."""
+        if self._connections.is_closed:  # the endpoint was stopped just before the socket connected
+            self.interrupt()
         upload, connection = self.upload, self.socket
         if upload is None or connection is None:
             super().send(bytestream)
@@ -193,6 +218,11 @@ def uploading(association: Association, timeout_s: float) -> Iterator[Upload]:
 
 class _MessageService(DIMSEServiceProvider):
     """A DIMSE provider that limits the PDU size and extends the response timeout during uploads."""
+
+    def receive_primitive(self, primitive: P_DATA) -> None:
+        """Decode a PDU. An incoming object is written to the folder of this association's endpoint."""
+        RECEIVING.set(cast("WaitingSocket", self.dul.socket).files)
+        super().receive_primitive(primitive)
 
     def get_msg(self, block: bool = False) -> Any:  # noqa: FBT001, FBT002 - library signature
         """Return the next message.
@@ -261,18 +291,28 @@ class WaitingUpperLayer(DULServiceProvider):
 
 class _RequestorUpperLayer(WaitingUpperLayer):
     def run_reactor(self) -> None:
+        connection = cast("WaitingSocket", self.socket)
+        connection.track()
         try:
             super().run_reactor()
         finally:
-            cast("WaitingSocket", self.socket).end()
+            connection.end()
 
 
 class WaitingAE(AE):
     """An AE whose outgoing associations use little CPU while idle."""
 
+    def __init__(self, ae_title: str = "PYNETDICOM", *, folder: Path | None = None) -> None:
+        """`folder` is where `IncomingFile` writes the objects that this AE receives."""
+        super().__init__(ae_title)
+        self.folder = folder
+        self.connections: Final = Connections()
+
     def _create_socket(
         self, assoc: Association, address: AddressInformation, tls_args: tuple[ssl.SSLContext, str] | None
     ) -> AssociationSocket:
+        if self.connections.is_closed:
+            raise ConnectionAbortedError(errno.ECONNABORTED, "the endpoint was stopped")
         _RequestorUpperLayer(assoc)  # `associate` has created the association but not yet started it
         connection = _RequestorSocket(assoc, address=address)
         connection.tls_args = tls_args

@@ -6,7 +6,6 @@ import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from pydicom import config
 from pydicom.charset import convert_encodings, decode_bytes, encode_string, python_encoding
 from pydicom.dataset import Dataset
 from pydicom.filebase import DicomBytesIO
@@ -39,7 +38,6 @@ class WorklistSearch:
     """Handles worklist C-FIND requests from authorised callers."""
 
     def __init__(self, worklist: Worklist, rights: Rights, channel: Channel) -> None:
-        config.settings.reading_validation_mode = config.settings.writing_validation_mode = config.IGNORE
         self._worklist: Final = worklist
         self._rights: Final = rights
         self._channel: Final = channel

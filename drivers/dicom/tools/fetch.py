@@ -10,10 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from pydicom.filereader import read_file_meta_info
-from pynetdicom import AE, _config, evt
+from pynetdicom import _config, evt
 
 from drivers.dicom.child.fetching import LEVELS, Archive, FetchError, Progress, fetch, find_studies
 from drivers.dicom.child.incoming_file import use_incoming_files
+from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.tools.peer import Peer
 from drivers.dicom.tools.search import read_keys
 from drivers.dicom.wire.terms import OUT_OF_RESOURCES
@@ -58,7 +59,7 @@ def fetch_studies(peer: Peer, keys: tuple[str, ...], audit: TerminalDocumentAudi
 
 
 def _fetch(
-    ae: AE, archive: Archive, study: dict[str, str], to: str | Path, stopped: threading.Event
+    ae: WaitingAE, archive: Archive, study: dict[str, str], to: str | Path, stopped: threading.Event
 ) -> Progress:
     def proceed(_progress: Progress) -> bool:
         return not stopped.is_set()
@@ -66,11 +67,11 @@ def _fetch(
     if isinstance(to, str):
         return fetch(ae, archive, study, to=to, proceed=proceed)
     with tempfile.TemporaryDirectory(dir=to, prefix=".") as folder:
-        tempfile.tempdir = folder  # the library writes incoming objects here
+        ae.folder = Path(folder)  # incoming objects are written here
         try:
             return fetch(ae, archive, study, to=_store_handler(to), proceed=proceed)
         finally:
-            tempfile.tempdir = None
+            ae.folder = None
 
 
 def _store_handler(folder: Path) -> Callable[[evt.Event], int]:

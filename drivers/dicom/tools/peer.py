@@ -6,7 +6,6 @@ import ssl
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from pynetdicom import AE
 from pynetdicom.association import Association
 from pynetdicom.presentation import PresentationContext
 
@@ -31,7 +30,7 @@ class Peer(NamedTuple):
         """Return the `tls_args` for `AE.associate`. Raises `TlsFileError`."""
         return None if self.tls is None else (client_context(self.tls), self.place.host)
 
-    def entity(self) -> AE:
+    def entity(self) -> WaitingAE:
         """Create the local application entity."""
         ae = WaitingAE(ae_title=self.calling)
         ae.connection_timeout = ae.acse_timeout = ae.dimse_timeout = ae.network_timeout = self.timeout_s

@@ -15,7 +15,7 @@ from pydicom.dataset import Dataset
 from pydicom.uid import ImplicitVRLittleEndian
 
 from drivers.dicom.child import worklist as worklist_module
-from drivers.dicom.child.__main__ import handle_request
+from drivers.dicom.child.endpoint import handle_request
 from drivers.dicom.config import DicomDestination as DestinationModel
 from drivers.dicom.config import DicomSource as SourceModel
 from drivers.dicom.destination import DicomDestination
@@ -101,7 +101,7 @@ def test_a_crash_of_the_process_counts_against_the_object(tmp_path: Path) -> Non
         async with asyncio.timeout(scaled_timeout(30)):
             connection, _ = await asyncio.get_running_loop().sock_accept(archive)
         with connection, pytest.raises(PoisonInputError, match="crashed"):  # noqa: PT012 - both steps cause it
-            destination._process._process.kill()
+            destination._process._host._process.kill()
             await sending
         destination.close()
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
@@ -151,7 +151,6 @@ def test_unencodable_worklist_entry_does_not_hide_others(
     ids: list[object], statuses: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(worklist_module, "caller_of", lambda _event: "CT")
-    monkeypatch.setattr(worklist_module, "config", SimpleNamespace(settings=SimpleNamespace(), IGNORE=0))
     messages: list[dict[str, object]] = []
     search = worklist_module.WorklistSearch(
         SimpleNamespace(
