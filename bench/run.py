@@ -35,6 +35,7 @@ from bench import (
     hl7,
     iec104,
     iec104_server,
+    large_sites,
     modbus,
     objects,
     opcua_client,
@@ -159,6 +160,7 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
         "console": lambda: console.console(programs, folder / "console", plan),
         "console pages": lambda: console_pages.console_pages(programs, folder / "console-pages"),
         "fleet bytes": lambda: fleet_bytes.fleet_bytes(folder / "fleet-bytes"),
+        "large sites": lambda: large_sites.large_sites(folder / "large-sites", plan),
         "reload": lambda: reloading.reload(folder, plan),
     }
 
