@@ -144,6 +144,11 @@ class Log:
         """The segment that records are appended to; None if `roll` must be called first."""
         return self._active
 
+    @property
+    def has_older_segments(self) -> bool:
+        """Whether there is a segment besides the newest one."""
+        return len(self._segments) > 1
+
     def is_roll_due(self) -> bool:
         """Return whether the active segment is full, missing or in another format."""
         active = self._active

@@ -201,6 +201,8 @@ class AttachedService(Part):
         health = self.call_guarded(
             "health", lambda: self._check_type(service.health(), ServiceHealth), HEALTHY
         )
+        if not self._failures and not self._error:
+            return health
         failures = [f"{operation} call failed: {reason}" for operation, reason in self._failures.items()]
         errors = [*([self._error] if self._error else []), *failures]
         if health.names_itself:

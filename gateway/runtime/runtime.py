@@ -47,6 +47,7 @@ from gateway.runtime.service_list import service_kinds
 from gateway.runtime.services import Services
 from gateway.runtime.store import Store
 from gateway.runtime.systemd import Watchdog, notify_systemd, set_watchdog, watchdog_s
+from gateway.runtime.ticker import Ticker
 from gateway.runtime.uplinks import Uplinks
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("gateway")
 
-MAINTAIN_EVERY_S: Final = 1.0
+MAINTAIN_EVERY_NS: Final = 1_000_000_000
 EXIT_RESTART: Final = -1  # not a real exit code: the caller restarts the gateway in the same process
 
 
@@ -177,8 +178,9 @@ class Gateway:
         await self.services.start(self.compiled, outlives_links=True)
         self.links.start(self.hub, self._ports.service(ReportedAlarms))
         # started first, because a service may be slow to start
-        self._supervisor.spawn(MAINTENANCE_TASK, self._maintain)
-        self._supervisor.spawn(WATCHDOG_TASK, self._create_watchdog().run)
+        ticker = Ticker(self._clock, MAINTAIN_EVERY_NS)
+        self._supervisor.spawn(MAINTENANCE_TASK, partial(ticker.run, self._maintain))
+        self._supervisor.spawn(WATCHDOG_TASK, self._create_watchdog(ticker).run)
         await self.services.start(self.compiled, outlives_links=False)
         self.services.remove_leftovers(self.compiled)
         self._loaded()
@@ -383,17 +385,19 @@ class Gateway:
 
     # Maintenance and shutdown
 
-    def _create_watchdog(self) -> Watchdog:
+    def _create_watchdog(self, ticker: Ticker) -> Watchdog:
         journal = self._store.journal
         return Watchdog(
-            ask=journal.ping, silent=journal.unresponsive_lanes, status=self.status.line, limit_s=watchdog_s()
+            ask=journal.ping,
+            silent=journal.unresponsive_lanes,
+            status=self.status.line,
+            limit_s=watchdog_s(),
+            round_down=ticker.round_down,
         )
 
-    async def _maintain(self) -> None:
-        while True:
-            await asyncio.sleep(MAINTAIN_EVERY_S)
-            self._core.maintain()
-            self.status.each_second()
+    def _maintain(self) -> None:
+        self._core.maintain()
+        self.status.each_second()
 
     async def _drain(self) -> None:
         """Stop reading, then give peers a short time to acknowledge the messages in flight."""

@@ -72,8 +72,13 @@ class Watchdog:
         status: Callable[[], str],
         limit_s: float | None,
         notify: Callable[[str], None] = _notify_nonblocking,
+        round_down: Callable[[float], float] = lambda delay_s: delay_s,
     ) -> None:
-        """`limit_s` is the result of `watchdog_s`. If it is None, only the status line is sent."""
+        """`limit_s` is the result of `watchdog_s`. If it is None, only the status line is sent.
+
+        `round_down(delay_s)` may shorten the time to the next heartbeat, to share a wake-up with other work.
+        """
+        self._round_down = round_down
         self._ping_writers = ask
         self._unresponsive_writers = silent
         self._status = status
@@ -92,7 +97,7 @@ class Watchdog:
         self._heartbeat(every_s)
         while True:
             self._ping_writers()
-            await asyncio.sleep(every_s)
+            await asyncio.sleep(self._round_down(every_s))
             self._heartbeat(every_s)
 
     def _heartbeat(self, every_s: float) -> None:

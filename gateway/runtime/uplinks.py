@@ -418,6 +418,8 @@ class Uplinks(FlowService[Compiled]):
     def line_list(self) -> LineList:
         """Return the network link state and data budget of each uplink."""
         policy = self._policy
+        for name, running in self._running.items():
+            policy.refresh(name, running.uplink.report())
         return LineList(
             uplinks=tuple(
                 [
@@ -434,6 +436,7 @@ class Uplinks(FlowService[Compiled]):
 
     def _status_of(self, name: str, running: RunningUplink) -> UplinkStatus:
         report = running.uplink.report()
+        self._policy.refresh(name, report)
         cursors = self._deliveries.cursors(name)
         outboxes = list(chain.from_iterable(self._deliveries.lanes_of(name)))
         is_behind = any(outbox.has_backlog for outbox in outboxes)

@@ -43,7 +43,6 @@ HOUSEKEEPING: Final = frozenset({
     "gateway.features.documents.router.run",
     "gateway.pipeline.bridges.lane._run",
     "gateway.features.documents.transfer_audit.run",
-    "gateway.runtime.runtime._maintain",
     "gateway.runtime.systemd.run",
 })  # fmt: skip
 """Loops that poll about once a second. At that rate they would take nine tenths of the run time."""
@@ -51,6 +50,7 @@ HOUSEKEEPING_TIMERS: Final = (
     "drivers.can.j1939.bus.RENEW_INTERVAL_NS",
     "drivers.iec104.server.SELECTION_CHECK_NS",
     "gateway.pipeline.flow.virtual.STALE_CHECK_NS",
+    "gateway.runtime.runtime.MAINTAIN_EVERY_NS",
     "gateway.uplink.mqtt.uplink.CHECK_INTERVAL_NS",
     "gateway.pipeline.windows.engine.CLOCK_CHECK_NS",
 )

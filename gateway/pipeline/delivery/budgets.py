@@ -88,6 +88,10 @@ class Budgets:
     def _uses(self) -> dict[str, BudgetUse]:
         return {**(self._saved or {}), **{name: meter.use for name, meter in self._meters.items()}}
 
+    def has(self, name: str) -> bool:
+        """Return whether an uplink has a data budget or sending hours."""
+        return name in self._meters
+
     def update(
         self, name: str, report: UplinkReport, outboxes: Sequence[Outbox]
     ) -> tuple[ThrottlingLevel, Collection[str]]:

@@ -7,13 +7,16 @@ from collections.abc import Collection
 from itertools import chain
 from typing import Final
 
-from gateway.core.clock import Clock
+from gateway.core.clock import NS_PER_S, Clock
 from gateway.pipeline.delivery.budgets import Budgets
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.network_link_monitor import NetworkLinkMonitor, NetworkLinkMonitors
+from gateway.pipeline.delivery.network_link_state import NetworkLinkState
 from gateway.pipeline.delivery.throttling import ThrottlingLevel, apply_throttling
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.uplink import UplinkReport
+
+STEADY_NS: Final = 5 * NS_PER_S  # update interval of an uplink whose throttling cannot change
 
 
 class SendingPolicy:
@@ -21,6 +24,8 @@ class SendingPolicy:
 
     def __init__(self, *, clock: Clock, hub: Hub, deliveries: Deliveries, budgets: Budgets) -> None:
         self.budgets: Final = budgets
+        self._clock: Final = clock
+        self._steady_until_ns: Final[dict[str, int]] = {}
         self._hub: Final = hub
         self._deliveries: Final = deliveries
         self._link_monitors: Final = NetworkLinkMonitors(clock)
@@ -49,7 +54,22 @@ class SendingPolicy:
         self._link_monitors.keep(names)
 
     def update(self, name: str, report: UplinkReport) -> None:
-        """Update an uplink's throttling from its link state and data budget. Called every second."""
+        """Update an uplink's throttling from its link state and data budget. Called every second.
+
+        A good link with spare capacity and no budget stays unthrottled, so it is only measured every few
+        seconds.
+        """
+        if not _has_spare_capacity(report) or self._clock.monotonic_ns() >= self._steady_until_ns.get(
+            name, 0
+        ):
+            self._update(name, report)
+
+    def refresh(self, name: str, report: UplinkReport) -> None:
+        """Bring the measurements of an uplink up to date before they are shown, if `update` skips it."""
+        if name in self._steady_until_ns:
+            self._update(name, report)
+
+    def _update(self, name: str, report: UplinkReport) -> None:
         lanes = self._deliveries.lanes_of(name)
         line = self._link_monitors.for_uplink(name)
         line.update(report, chain.from_iterable(lanes))
@@ -63,10 +83,19 @@ class SendingPolicy:
             self._applied[name] = desired
             apply_throttling(self._deliveries.for_consumer(name), *desired, self._hub)
         self._reasons[name] = _reason(by_line, by_budget, closed, line.state.value)
+        if line.state is NetworkLinkState.GOOD and _has_spare_capacity(report) and not self.budgets.has(name):
+            self._steady_until_ns[name] = self._clock.monotonic_ns() + STEADY_NS
+        else:
+            self._steady_until_ns.pop(name, None)
 
     def on_reload(self) -> None:
         """Clear the cached throttling state after a reload, so that it is applied to the hub again."""
         self._applied.clear()
+        self._steady_until_ns.clear()
+
+
+def _has_spare_capacity(report: UplinkReport) -> bool:
+    return report.is_up and not report.is_carries_exact
 
 
 def _reason(by_line: ThrottlingLevel, by_budget: ThrottlingLevel, closed: Collection[str], state: str) -> str:

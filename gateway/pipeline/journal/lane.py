@@ -370,7 +370,8 @@ class Lane:
         is_sign_due = self.keeps_history and now_ns - self._saved_ns >= self._settings.mark_ms * 1_000_000
         if self._is_save_due or (is_old and self._is_worth_saving()) or is_sign_due:
             self._save()
-        self._delete_delivered()
+        if self.log.has_older_segments or len(self._marks) > 1:
+            self._delete_delivered()
         self._update_inventory(now_ns, has_backlog=low < self._data_end)
 
     def save(self) -> Group:

@@ -48,6 +48,7 @@ __all__ = ["GATHER_NS", "REPLIES_MAX", "STATUS_EVERY_NS", "Announcing", "MqttUpl
 
 STATUS_EVERY_NS: Final = 60_000_000_000
 PROBE_AFTER_NS: Final = 5_000_000_000  # the longest that a backlog defers the search for forbidden filters
+CHECK_SLACK_NS: Final = 100_000_000  # how far the periodic check moves to share a wake-up with a scan
 GATHERED_MIN: Final = 32  # messages in flight from which acknowledgements are read in batches
 GATHER_READING_S: Final = 0.002  # how long to let acknowledgements accumulate before reading them
 
@@ -155,6 +156,7 @@ class MqttUplink:
         self._is_connected = False
         self._is_v5 = is_v5
         self._check_timer: DeadlineTimer | None = None  # timer for the periodic check of messages in flight
+        self._idle_check_ns = 0  # the earliest time at which an acknowledgement triggers that check
         self._send_timer: DeadlineTimer | None = None  # timer for deferred sending
 
     # Lifecycle
@@ -320,6 +322,8 @@ class MqttUplink:
                 self._on_message(event)
             else:
                 self._handle_other_event(event)
+        if not self.session.in_flight and (now_ns := self._clock.monotonic_ns()) >= self._idle_check_ns:
+            self._check_early(now_ns)
         self._send()
         if self.session.in_flight >= GATHERED_MIN:
             self.endpoint.gather(GATHER_READING_S)
@@ -387,6 +391,7 @@ class MqttUplink:
         self.session.put_first(self._values.is_urgent)
         self._feed.online()
         self._values.on_connected()
+        self._idle_check_ns = now_ns + CHECK_INTERVAL_NS - CHECK_SLACK_NS
         if self._check_timer is not None:
             self._check_timer.set(now_ns + CHECK_INTERVAL_NS)
 
@@ -403,18 +408,33 @@ class MqttUplink:
         ]
 
     def _periodic_check(self, now_ns: int) -> None:
-        """Check for timeouts, due retries and password expiry. Runs every second while connected."""
+        """Run `_check` and send what has become due. Runs every second while connected."""
+        if self._check(now_ns) and self._check_timer is not None:
+            self._scheduler.send_now()
+            self._check_timer.set(now_ns + CHECK_INTERVAL_NS)
+
+    def _check_early(self, now_ns: int) -> None:
+        """Run the check while nothing is in flight, so that a site that scans every second needs no separate
+        wake-up for it.
+        """
+        self._idle_check_ns = now_ns + CHECK_INTERVAL_NS - CHECK_SLACK_NS
+        if not self._hangups.is_one_at_a_time and self._check(now_ns) and self._check_timer is not None:
+            self._check_timer.cancel()
+            self._check_timer.set(now_ns + CHECK_INTERVAL_NS + CHECK_SLACK_NS)
+
+    def _check(self, now_ns: int) -> bool:
+        """Check for timeouts, due retries and password expiry. Return whether the connection stays open."""
         if not self._is_connected:
-            return
+            return False
         self._monitor.check_stable(now_ns)
         if self._password_ends_ns is not None and now_ns >= self._connect_sent_ns + self._password_ends_ns:
             self.endpoint.drop("the password expires soon: reconnecting with a new one")
-            return
+            return False
         for message, rejection in self._flow.check_timeouts(now_ns):
             self._rejections.handle_rejected(message, rejection)
         if self._flow.needs_reconnect:
             self.endpoint.drop("too many unacknowledged messages: reconnecting")
-            return
+            return False
         self._hangups.check(now_ns)
         self._set_minimum_qos()
         if self.session.state is State.CONNECTED and not self._messages.must_wait:
@@ -422,9 +442,7 @@ class MqttUplink:
             if not self._messages.must_wait:
                 self._subscriptions.retry(now_ns)
         self._values.is_drained = False
-        self._scheduler.send_now()
-        if self._check_timer is not None:
-            self._check_timer.set(now_ns + CHECK_INTERVAL_NS)
+        return True
 
     # Sending
 
