@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import struct
-from typing import Final
+from typing import Any, Final
 
 _INFO: Final = struct.Struct("=8B24I4Q6I4Q2IQ")
 """`struct tcp_info` of linux/tcp.h up to `tcpi_bytes_sent`, which Linux has since 4.19."""
@@ -17,7 +17,7 @@ def ip_bytes(link: socket.socket) -> int:
     """Return a TCP connection's IP bytes so far, including retransmissions and bare ACKs; 0 for other
     sockets.
     """
-    plain = super(socket.socket, link)  # its attributes are integers; enums would cost more than the query
+    plain: Any = super(socket.socket, link)  # has integer attributes; enums would cost more than the query
     family = plain.family
     if family not in _HEADERS_BYTES or plain.type != socket.SOCK_STREAM:
         return 0

@@ -36,6 +36,7 @@ class Ticker:
         loop = self._loop
         self._phase_s = on_grid(self._clock.monotonic_ns()) / 1e9 % self._period_s
         failed: asyncio.Future[None] = loop.create_future()
+        timer: asyncio.TimerHandle
 
         def tick() -> None:
             nonlocal timer

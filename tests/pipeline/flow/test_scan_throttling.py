@@ -1,11 +1,14 @@
 """How long continuous scans pause: for commands, for uplinks, and on a machine that is too slow."""
 
 import time
+from unittest.mock import Mock
 
 import pytest
 
 from gateway.aio.busy import busy_ns
 from gateway.pipeline.flow import scan_throttle
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.scan_throttle import ScanThrottle
 
 MS = 1_000_000
@@ -55,6 +58,21 @@ def test_command_rule_slows_scans_only_for_ten_seconds_after_a_command():
     assert machine.pass_time(share=0.99, windows=499) == scan_throttle.SPACED_NS_MAX
     assert len(set(machine.pace.pauses_ns(5))) == 5, "scans start one at a time"
     assert machine.pass_time(share=0.99, windows=200) == 0
+
+
+def test_hub_reports_each_command_to_the_throttle():
+    machine = Machine()
+    hub = Hub(
+        clock=Mock(monotonic_ns=machine.monotonic_ns),
+        journal=Mock(),
+        epoch=1,
+        image=Image(()),
+        set_alarm=Mock(),
+        busy_ns=Mock(),
+    )
+    hub.pace.on_command = Mock()
+    hub.hold()
+    hub.pace.on_command.assert_called_once_with(machine.now_ns)
 
 
 def test_reading_slows_down_during_replay_on_a_saturated_processor():

@@ -207,3 +207,28 @@ def test_oversized_message_for_a_3_1_1_broker_is_skipped_and_the_rest_is_sent() 
         assert outbox.acknowledged == [2]
 
     run(main())
+
+
+def test_periodic_check_runs_with_the_acknowledgements_of_one_second_scans() -> None:
+    async def main() -> None:
+        uplink, checks = uplink_with(FakeOutbox()), []
+        check = uplink._check
+        uplink._check = lambda at_ns: checks.append(at_ns) or check(at_ns)  # type: ignore[method-assign]  # a spy
+        task = asyncio.create_task(uplink.run())
+        await asyncio.sleep(0)
+        complete_connect(uplink)
+        receive(uplink, bytes.fromhex("40 02 00 01"))  # PUBACK of the status
+        await asyncio.sleep(1.4)
+        checks.clear()
+        scans = []
+        for _ in range(5):
+            scans.append(now_ns())
+            uplink.link_events([])
+            uplink.link_events([])
+            await asyncio.sleep(1)
+        assert checks == scans
+        await asyncio.sleep(3)
+        assert len(checks) == 8, "the timer takes over"
+        task.cancel()
+
+    run(main())
