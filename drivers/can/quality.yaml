@@ -4,79 +4,79 @@ protocol: CAN 2.0 A and B, CAN FD, J1939, CANopen
 stack: {status: done, how: "in-house decoder and sans-IO stacks in wire/; cantools parses databases, python-can opens adapters"}
 
 bus:
-  network interfaces of Linux, with filters, time stamps and the count of drops of the kernel: {status: done, how: "tested with a UDP socket in the ordinary tests, and with Debian's kernel and emulated controllers in qemu", proof: [tests/drivers/can/test_linux_guest.py, tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/test_can_driver.py]}
-  state and bit rate of an interface, with the command that mends it: {status: done, proof: [tests/drivers/can/bus/test_bus_interface_state.py]}
-  a unit that sets up interfaces as root: {status: done, how: "checked with systemd's tools; the unit's commands run on a real kernel, with and without restart after bus-off", proof: [tests/drivers/can/test_linux_guest.py, tests/systemd/test_unit.py]}
-  adapters of python-can, by a thread that hands over blocks of frames: {status: done, proof: [tests/drivers/can/bus/test_bus_library.py, tests/drivers/can/bus/test_bus_multicast.py]}
-  damaged frames cost only themselves, and are counted: {status: done, proof: [tests/drivers/can/bus/test_bus_adapter_readers.py]}
-  adapters that are pulled out, fall silent or leave the bus are opened again: {status: done, proof: [tests/drivers/can/bus/test_bus_library.py, tests/drivers/can/test_can_driver.py]}
-  remote frames, CAN FD with its bit rate switch, identifiers of 11 and 29 bits apart: {status: done, proof: [tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/bus/test_bus_library.py]}
-  more frames than can be taken, full transmit queues: {status: done, proof: [tests/drivers/can/bus/test_bus_queues.py]}
-  a reload that leaves other buses alone: {status: done, proof: [tests/drivers/can/test_can_reload.py]}
-  any frames at all, for plain messages, J1939 and CANopen on one bus: {status: done, how: "100,000 random frames per test run, a million in script/torture", proof: [tests/drivers/can/test_can_random.py]}
-  a command is sent only once its frame was on the bus, and nothing is queued behind a stuck frame: {status: done, proof: [tests/drivers/can/bus/test_bus_confirmations.py, tests/drivers/can/test_linux_guest.py]}
-  confirmation from the bus with adapters of python-can and Linux's slcan: {status: todo, why: "these adapters report only that they accepted a frame, so a frame that counts as sent can still be in the adapter's buffer"}
-  a value that did not arrive again keeps its timestamp: {status: done, proof: [tests/drivers/can/test_can_timestamps.py]}
+  Linux network interfaces, with kernel filters, timestamps and drop counts: {status: done, how: "tested with a UDP socket in the ordinary tests, and with Debian's kernel and emulated controllers in qemu", proof: [tests/drivers/can/test_linux_guest.py, tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/test_can_driver.py]}
+  interface state and bit rate, with the command that corrects them: {status: done, proof: [tests/drivers/can/bus/test_bus_interface_state.py]}
+  a systemd unit that sets up interfaces as root: {status: done, how: "checked with systemd's tools; the unit's commands run on a real kernel, with and without restart after bus-off", proof: [tests/drivers/can/test_linux_guest.py, tests/systemd/test_unit.py]}
+  python-can adapters, read by a thread that passes frames on in batches: {status: done, proof: [tests/drivers/can/bus/test_bus_library.py, tests/drivers/can/bus/test_bus_multicast.py]}
+  corrupt frames are counted and do not affect other frames: {status: done, proof: [tests/drivers/can/bus/test_bus_adapter_readers.py]}
+  adapters that are unplugged, become unresponsive or go bus-off are reopened: {status: done, proof: [tests/drivers/can/bus/test_bus_library.py, tests/drivers/can/test_can_driver.py]}
+  remote frames, CAN FD with bit rate switch, 11-bit and 29-bit identifiers kept distinct: {status: done, proof: [tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/bus/test_bus_library.py]}
+  receive overload and full transmit queues: {status: done, proof: [tests/drivers/can/bus/test_bus_queues.py]}
+  a reload does not affect other buses: {status: done, proof: [tests/drivers/can/test_can_reload.py]}
+  arbitrary frames, with raw messages, J1939 and CANopen on one bus: {status: done, how: "100,000 random frames per test run, a million in script/torture", proof: [tests/drivers/can/test_can_random.py]}
+  a command counts as sent only once its frame was on the bus, and nothing is queued behind a stuck frame: {status: done, proof: [tests/drivers/can/bus/test_bus_confirmations.py, tests/drivers/can/test_linux_guest.py]}
+  transmit confirmation with python-can adapters and Linux slcan: {status: todo, why: "these adapters report only that they accepted a frame, so a frame that counts as sent can still be in the adapter's buffer"}
+  a value keeps its timestamp until it is received again: {status: done, proof: [tests/drivers/can/test_can_timestamps.py]}
   real adapters: {status: todo, why: "the build machines have no CAN hardware"}
 
 signals:
-  DBC files as people have them, faulty ones without their faulty parts: {status: done, how: "each error is reported with its file and line; files that cantools can parse give the same result", proof: [tests/drivers/can/database/test_database_dbc.py, tests/drivers/can/signals/test_signals_torture.py]}
-  KCD, SYM and ARXML files, faulty ones without their faulty messages: {status: done, how: "parsed by cantools", proof: [tests/drivers/can/database/test_database_sym.py, tests/drivers/can/signals/test_signals_cantools.py, tests/drivers/can/database/test_database_arxml.py, "tests/drivers/can/database/test_database_dbc.py::test_invalid_kcd_message_is_skipped"]}
-  containers of AUTOSAR: {status: todo, why: "a container packs several messages into one frame; containers are skipped"}
-  values and frames equal to those of cantools: {status: done, how: "every message of 36 public databases, with random payloads, decoded and encoded", proof: [tests/drivers/can/signals/test_signals_cantools.py]}
-  multiplexers, nested, several, with ranges; reserved values; short frames: {status: done, proof: [tests/drivers/can/signals/test_signals_decoding.py]}
+  real-world DBC files; invalid parts are skipped: {status: done, how: "each error is reported with its file and line; files that cantools can parse give the same result", proof: [tests/drivers/can/database/test_database_dbc.py, tests/drivers/can/signals/test_signals_torture.py]}
+  KCD, SYM and ARXML files; invalid messages are skipped: {status: done, how: "parsed by cantools", proof: [tests/drivers/can/database/test_database_sym.py, tests/drivers/can/signals/test_signals_cantools.py, tests/drivers/can/database/test_database_arxml.py, "tests/drivers/can/database/test_database_dbc.py::test_invalid_kcd_message_is_skipped"]}
+  AUTOSAR containers: {status: todo, why: "a container packs several messages into one frame; containers are skipped"}
+  values and frames match those of cantools: {status: done, how: "every message of 36 public databases, with random payloads, decoded and encoded", proof: [tests/drivers/can/signals/test_signals_cantools.py]}
+  nested, multiple and range multiplexers; reserved values; short frames: {status: done, proof: [tests/drivers/can/signals/test_signals_decoding.py]}
   missing messages, repeated frames, bits without a database: {status: done, proof: [tests/drivers/can/signals/test_signals_protocol.py]}
-  commands in whole frames, once or repeated until they have aged: {status: done, proof: [tests/drivers/can/signals/test_signals_encoding.py, tests/drivers/can/signals/test_signals_protocol.py]}
+  commands as complete frames, sent once or repeated until they expire: {status: done, proof: [tests/drivers/can/signals/test_signals_encoding.py, tests/drivers/can/signals/test_signals_protocol.py]}
   counters and checksums, SAE J1850 and AUTOSAR E2E 1 and 2: {status: done, how: "tested with frames from another implementation", proof: [tests/drivers/can/signals/test_signals_protection.py]}
-  messages without a stated cycle are missed if periodic, and stay good if sent on change: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
-  a message that stops before its cycle is learned: {status: todo, why: "it looks like a message that is sent on change, so it stays good with its old timestamp; set `cycle` to avoid this"}
-  commands repeat no expired, stale or doubtful neighbour: {status: done, proof: [tests/drivers/can/test_can_set_points.py]}
-  named states, long names, integers of 64 bits, warnings of gateway check: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
+  messages without a declared cycle time are detected as missing if periodic, and stay good if sent on change: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
+  a message that stops before its cycle time is learned: {status: todo, why: "it looks like a message that is sent on change, so it stays good with its old timestamp; set `cycle` to avoid this"}
+  commands do not resend expired, stale or uncertain values of other signals in the frame: {status: done, proof: [tests/drivers/can/test_can_set_points.py]}
+  named states, long names, 64-bit integers, warnings from gateway check: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
   single-frame responses to another OBD-II or UDS tester: {status: done, proof: ["tests/drivers/can/test_can_meanings.py::test_responses_to_another_tester"]}
   polling by OBD-II and UDS, and ISO-TP: {status: todo, why: "the gateway sends no diagnostic requests, and drops multi-frame responses"}
-  imported maps give the database's values, and each guess is reported: {status: done, how: "compared with cantools on public databases", proof: [tests/drivers/can/test_import_values.py]}
-  device maps of databases, cases of device maps, explained values: {status: done, proof: [tests/drivers/can/tools/test_can_import.py, tests/drivers/can/test_can_cases.py]}
+  imported maps yield the same values as the database, and each guess is reported: {status: done, how: "compared with cantools on public databases", proof: [tests/drivers/can/test_import_values.py]}
+  device maps from databases, device map test cases, explanations of values: {status: done, proof: [tests/drivers/can/tools/test_can_import.py, tests/drivers/can/test_can_cases.py]}
 
 canopen:
-  objects by SDO, expedited and segmented, read and written: {status: done, proof: [tests/drivers/can/canopen/test_canopen_sdo.py, tests/drivers/can/test_canopen_peers.py]}
-  objects by PDO, with the mapping of the node or of its data sheet: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/canopen/test_canopen_eds.py]}
-  writing by PDO, the other objects as they are: {status: done, proof: ["tests/drivers/can/canopen/test_canopen_nodes.py::test_pdo_write_keeps_current_values_of_other_objects"]}
-  heartbeat with its consumer time, states, commands of NMT: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_canopen_peers.py]}
+  reading and writing objects by expedited and segmented SDO: {status: done, proof: [tests/drivers/can/canopen/test_canopen_sdo.py, tests/drivers/can/test_canopen_peers.py]}
+  objects by PDO, with the mapping from the node or from its data sheet: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/canopen/test_canopen_eds.py]}
+  a PDO write keeps the current values of the other objects: {status: done, proof: ["tests/drivers/can/canopen/test_canopen_nodes.py::test_pdo_write_keeps_current_values_of_other_objects"]}
+  heartbeat with consumer time, states, NMT commands: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_canopen_peers.py]}
   emergency messages as events and as alarms: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_can_faults.py]}
-  data sheets (EDS, DCF) as vendors save them, and device maps made of them: {status: done, proof: [tests/drivers/can/canopen/test_canopen_eds.py, tests/drivers/can/canopen/test_canopen_import.py]}
-  a node asked at once, whatever its scan says, also one that is gone: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/console/test_reading_now.py]}
-  frames judged by Wireshark: {status: done, proof: [tests/drivers/can/canopen/test_canopen_frames.py]}
+  vendor data sheets (EDS, DCF), and device maps generated from them: {status: done, proof: [tests/drivers/can/canopen/test_canopen_eds.py, tests/drivers/can/canopen/test_canopen_import.py]}
+  on-demand reads regardless of the scan period, including from an offline node: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/console/test_reading_now.py]}
+  frames validated by Wireshark: {status: done, proof: [tests/drivers/can/canopen/test_canopen_frames.py]}
   periodic PDOs that stop, with and without heartbeats: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
-  block transfer of SDO: {status: todo, why: "device values are short, and nodes must also support segmented transfers"}
+  SDO block transfer: {status: todo, why: "device values are short, and nodes must also support segmented transfers"}
   SYNC producer: {status: todo, why: "if no node sends SYNC, the gateway reads the objects of synchronous PDOs by SDO"}
   node guarding: {status: exempt, why: "CiA recommends the heartbeat instead"}
-  LSS, which gives nodes their numbers: {status: exempt, why: "this is a task for the network configuration tool"}
+  LSS (node ID assignment): {status: exempt, why: "this is a task for the network configuration tool"}
 
 j1939:
-  devices by source address, and by NAME at whatever address they have: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_nodes.py]}
-  signals of databases, and common parameters without one: {status: done, how: "each row of the table matches the public sources that it cites", proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/wire/test_j1939_recording.py]}
+  devices identified by source address, or by NAME at any address: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_nodes.py]}
+  signals from databases, and common parameters without a database: {status: done, how: "each row of the table matches the public sources that it cites", proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/wire/test_j1939_recording.py]}
   long messages (BAM, RTS/CTS) in both directions: {status: done, how: "tested with can-j1939 in a separate process, and with a recording from a tractor", proof: [tests/drivers/can/j1939/test_j1939_transport.py, tests/drivers/can/test_j1939_peers.py, tests/drivers/can/wire/test_j1939_recording.py]}
   messages above 1785 bytes (ETP) in both directions: {status: done, how: "tested up to 60,000 bytes with AgIsoStack++; a recording of that exchange is replayed as a test", proof: [tests/drivers/can/test_j1939_extended.py, tests/drivers/can/j1939/test_j1939_transport.py]}
-  lost, repeated and disordered packets, aborts, senders that stop, clear-to-send twice or for nothing: {status: done, proof: [tests/drivers/can/j1939/test_j1939_transport.py]}
-  any frames at all: {status: done, how: "100,000 random frames per test run, a million in script/torture", proof: [tests/drivers/can/j1939/test_j1939_random.py]}
-  the gateway's address, with arbitration and commanded address, also on a bus that echoes: {status: done, proof: [tests/drivers/can/j1939/test_j1939_nodes.py, tests/drivers/can/test_j1939_peers.py]}
+  lost, duplicate and out-of-order packets, aborts, stalled senders, clear-to-send repeated or for zero packets: {status: done, proof: [tests/drivers/can/j1939/test_j1939_transport.py]}
+  arbitrary frames: {status: done, how: "100,000 random frames per test run, a million in script/torture", proof: [tests/drivers/can/j1939/test_j1939_random.py]}
+  the gateway's address, with arbitration and commanded address, including on a bus that echoes: {status: done, proof: [tests/drivers/can/j1939/test_j1939_nodes.py, tests/drivers/can/test_j1939_peers.py]}
   faults (DM1, DM2) as values, events and alarms: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_trouble_codes.py, tests/drivers/can/test_j1939_peers.py]}
-  SPNs of the versions 1 to 3: {status: done, how: "the byte orders follow two generator controller manuals; no recording of such a device is available", proof: ["tests/drivers/can/j1939/test_j1939_trouble_codes.py::test_legacy_spn_conversion_methods"]}
+  SPN versions 1 to 3: {status: done, how: "the byte orders follow two generator controller manuals; no recording of such a device is available", proof: ["tests/drivers/can/j1939/test_j1939_trouble_codes.py::test_legacy_spn_conversion_methods"]}
   clearing faults (DM3, DM11), identification, other messages on request: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py]}
-  commands as messages, once or repeated until they have aged: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/test_j1939_peers.py]}
-  frames judged by Wireshark: {status: done, proof: [tests/drivers/can/j1939/test_j1939_wireshark.py]}
-  requests in each period, and values whose requests go unanswered: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
+  commands as messages, sent once or repeated until they expire: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/test_j1939_peers.py]}
+  frames validated by Wireshark: {status: done, proof: [tests/drivers/can/j1939/test_j1939_wireshark.py]}
+  periodic requests, and values whose requests get no response: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
   one PGN to several destinations: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
   TSC1 with priority, counter and checksum: {status: done, how: "follows the formulas in public implementations; not tested with an engine", proof: [tests/drivers/can/test_can_set_points.py]}
-  receiving the fast packets of NMEA 2000: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
+  receiving NMEA 2000 fast packets: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
   full NMEA 2000: {status: todo, why: "sending fast packets, group functions, repeating fields and a table of its PGNs are not implemented; short proprietary fast packets need fast_packet: true"}
-  the kernel's J1939 as the other node, with short and long messages in both directions: {status: done, proof: [tests/drivers/can/test_linux_guest.py]}
+  the kernel's J1939 stack as the peer, with short and long messages in both directions: {status: done, proof: [tests/drivers/can/test_linux_guest.py]}
   J1939-22 on CAN FD: {status: todo, why: "it packs several messages into one frame; the project knows of no device that uses it"}
 
 recordings:
-  log of candump, asc, blf and trc, as people and programs save them: {status: done, how: "reading and writing are both tested, also against python-can", proof: [tests/drivers/can/recording/test_recording.py]}
+  candump log, asc, blf and trc files, as saved by users and programs: {status: done, how: "reading and writing are both tested, also against python-can", proof: [tests/drivers/can/recording/test_recording.py]}
   the time zone of recordings: {status: done, proof: ["tests/drivers/can/recording/test_recording.py::test_local_times_need_the_zone_in_which_they_were_written"]}
-  a recording, through a bus and the gateway, to the journal and MQTT: {status: done, proof: ["tests/system/test_can.py::test_a_tractor_gives_the_same_values_from_each_recording"]}
+  a recording replayed through a bus and the gateway to the journal and MQTT: {status: done, proof: ["tests/system/test_can.py::test_a_tractor_gives_the_same_values_from_each_recording"]}
   MDF4: {status: todo, why: "MDF4 readers need numpy; loggers that write MDF4 come with a converter to asc"}
 
 tools:

@@ -6,31 +6,31 @@ stack: {status: done, how: "pynetdicom in a separate process; the gateway itself
 
 as a server:
   C-ECHO, and C-STORE of every class in every transfer syntax, unchanged: {status: done, proof: &peers [tests/drivers/dicom/test_dicom_interop.py]}
-  callers by title together with address or certificate, limits, silent callers: {status: done, proof: *peers}
-  nothing acknowledged is lost by kill -9 of the gateway or of its process: {status: done, proof: *peers}
-  a full disk is told to senders (A700), and what waits still leaves: {status: done, proof: *peers}
-  C-FIND, C-MOVE and C-GET by patient, study, series and image, for callers of their own: {status: done, proof: *peers}
-  worklist from orders in HL7 v2, in the character set that a modality asks for: {status: done, proof: &worklist [tests/drivers/dicom/worklist/test_dicom_worklist.py]}
-  performed procedure steps, which move the worklist on: {status: done, proof: *worklist}
-  idle associations without a thread: {status: done, proof: *peers}
+  callers identified by AE title plus address or certificate, limits, unresponsive callers: {status: done, proof: *peers}
+  no acknowledged object is lost on kill -9 of the gateway or its DICOM process: {status: done, proof: *peers}
+  a full disk is reported to senders (A700), and queued objects are still delivered: {status: done, proof: *peers}
+  C-FIND, C-MOVE and C-GET by patient, study, series and image, with a separate caller list: {status: done, proof: *peers}
+  worklist from HL7 v2 orders, in the character set that the modality requests: {status: done, proof: &worklist [tests/drivers/dicom/worklist/test_dicom_worklist.py]}
+  performed procedure steps, which update the worklist: {status: done, proof: *worklist}
+  idle associations do not use a thread: {status: done, proof: *peers}
   storage commitment to modalities, once an archive has committed: {status: done, proof: *peers}
 
 as a caller:
   C-STORE, in the stored transfer syntax or another uncompressed one: {status: done, proof: &negotiation [tests/drivers/dicom/test_dicom_interop.py, tests/drivers/dicom/test_dicom_negotiation.py, tests/drivers/dicom/test_dicom_conversion.py]}
-  an object that the archive has no presentation context for is set aside: {status: done, proof: *negotiation}
-  an object that alone is answered with A7xx or 0213, or times out, does not block the queue: {status: done, proof: [tests/drivers/dicom/test_dicom_store_statuses.py]}
+  an object for which the archive has no presentation context is dead-lettered: {status: done, proof: *negotiation}
+  a single object that gets A7xx or 0213, or times out, does not block the queue: {status: done, proof: [tests/drivers/dicom/test_dicom_store_statuses.py]}
   versions of an object stay in order, and a rejected series does not block others: {status: done, proof: [tests/drivers/dicom/test_dicom_overtaking.py]}
-  a procedure step that alone is answered with 0213, or times out: {status: todo, why: "procedure steps stay in order: one that keeps timing out or getting 0213 blocks its queue until it is skipped"}
+  a single procedure step that gets 0213, or times out: {status: todo, why: "procedure steps stay in order: one that keeps timing out or getting 0213 blocks its queue until it is skipped"}
   an object whose converted or de-identified copy does not fit on the disk: {status: todo, why: "if a converted or de-identified copy does not fit on the disk, the queue waits until there is enough free space or the object is skipped"}
   decompression: {status: todo, why: "compressed objects are not decompressed: they are dead-lettered if the archive does not accept their transfer syntax"}
-  an archive that trickles, or never finishes a message or a search: {status: done, proof: [tests/drivers/dicom/tools/test_dicom_endless_archive.py]}
-  an archive that reads an object too slowly, or reports a retrieval as pending for ever: {status: done, proof: [tests/drivers/dicom/child/test_dicom_transfer_deadline.py]}
-  a cap on the objects of one retrieval: {status: todo, why: "`timeout` applies to each object, but the gateway does not disconnect an archive that keeps sending objects for one C-GET"}
-  large objects to an archive that reads slowly, or no more: {status: done, proof: [tests/drivers/dicom/child/test_dicom_slow_archive.py]}
+  an archive that responds extremely slowly, or never finishes a message or a search: {status: done, proof: [tests/drivers/dicom/tools/test_dicom_endless_archive.py]}
+  an archive that reads an object too slowly, or reports a retrieval as pending indefinitely: {status: done, proof: [tests/drivers/dicom/child/test_dicom_transfer_deadline.py]}
+  a limit on the number of objects in one retrieval: {status: todo, why: "`timeout` applies to each object, but the gateway does not disconnect an archive that keeps sending objects for one C-GET"}
+  sending large objects to an archive that reads slowly or stops reading: {status: done, proof: [tests/drivers/dicom/child/test_dicom_slow_archive.py]}
   storage commitment, reported on the same association or a new one: {status: done, proof: *peers}
   storage commitment hours later, while the next objects are sent: {status: done, proof: *peers}
-  C-MOVE and C-GET with C-CANCEL, for orders, requests and by hand: {status: done, proof: *peers}
-  performed procedure steps of modalities, passed on to another system: {status: done, proof: *worklist}
+  C-MOVE and C-GET with C-CANCEL, triggered by orders, by requests or manually: {status: done, proof: *peers}
+  performed procedure steps from modalities, forwarded to another system: {status: done, proof: *worklist}
   searches of archives and worklists, with `gateway probe dicom --find`: {status: done, proof: *peers}
 
 peers:  # tested in both roles, each with and without TLS; the conformance statement lists them
@@ -39,18 +39,18 @@ peers:  # tested in both roles, each with and without TLS; the conformance state
   "dcmjs-dimse 0.4: performed procedure steps": {status: done, proof: *worklist}
   "pynetdicom 3.0: C-CANCEL as a caller, and storage commitment on the same association, without TLS": {status: done, proof: *peers}
   storage commitment and procedure steps with dcmtk: {status: exempt, why: "dcmtk has no programs for storage commitment and performed procedure steps"}
-  C-GET and procedure steps of Orthanc: {status: exempt, why: "Orthanc 1.10 does not send C-GET, and does not support performed procedure steps"}
+  C-GET and procedure steps with Orthanc: {status: exempt, why: "Orthanc 1.10 does not send C-GET, and does not support performed procedure steps"}
 
 attributes:
-  the same as pydicom, of every file that it ships: {status: done, proof: [tests/drivers/dicom/test_dicom_dataset.py]}
-  all of them with their names, also within sequences, for people: {status: done, proof: [tests/drivers/dicom/test_dicom_description.py]}
-  as messages of maps, also of large objects: {status: done, proof: [tests/drivers/dicom/test_dicom_maps.py]}
+  values match pydicom's for every file that it ships: {status: done, proof: [tests/drivers/dicom/test_dicom_dataset.py]}
+  human-readable listing of all attributes with their names, including within sequences: {status: done, proof: [tests/drivers/dicom/test_dicom_description.py]}
+  attributes as input messages for maps, including those of large objects: {status: done, proof: [tests/drivers/dicom/test_dicom_maps.py]}
   study-to-fhir carries or lists every top-level attribute: {status: done, proof: [tests/pipeline/maps/test_nothing_dropped_from_fhir.py]}
   text with ISO 2022 escape sequences, and queries for names in any script: {status: done, proof: [tests/drivers/dicom/test_dicom_names.py]}
-  within sequences: {status: todo, why: "routes and maps cannot refer to attributes within sequences"}
+  attributes within sequences: {status: todo, why: "routes and maps cannot refer to attributes within sequences"}
 
 security:
-  TLS with certificates of both ends: {status: done, proof: *peers}
-  no patient's data in logs, status, metrics and lists, whatever peers say: {status: done, proof: [tests/system/test_privacy.py, tests/system/test_dicom_privacy.py]}
-  de-identification by the basic profile: {status: done, proof: [tests/drivers/dicom/child/test_dicom_deidentification.py, tests/drivers/dicom/test_dicom_interop.py]}
+  mutual TLS: {status: done, proof: *peers}
+  no patient data in logs, status, metrics or lists, regardless of what peers send: {status: done, proof: [tests/system/test_privacy.py, tests/system/test_dicom_privacy.py]}
+  de-identification with the basic profile: {status: done, proof: [tests/drivers/dicom/child/test_dicom_deidentification.py, tests/drivers/dicom/test_dicom_interop.py]}
   removing text from pixels: {status: todo, why: "text is not removed from pixel data: objects with burned-in text are rejected"}

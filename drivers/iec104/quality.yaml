@@ -13,26 +13,26 @@ stack: {status: done, how: "in-house sans-IO stack in wire/"}
 
 frames:
   I, S and U frames in any segmentation, several ASDUs in one segment: {status: done, proof: &apci [tests/drivers/iec104/wire/test_iec104_apci.py, tests/drivers/iec104/test_iec104_wireshark.py]}
-  a wrong start octet or a length below 4 ends the connection: {status: done, proof: *apci}
+  a wrong start octet or a length below 4 closes the connection: {status: done, proof: *apci}
   U frames with no function or with two are logged and ignored: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_session.py]}
   unused octets and bits of S and U frames are ignored: {status: done, proof: *apci}
 
 connection:
-  STARTDT and STOPDT as both stations, with the unconfirmed states: {status: done, proof: &session [tests/drivers/iec104/wire/test_iec104_session.py, tests/drivers/iec104/test_iec104_interop.py]}
+  STARTDT and STOPDT in both station roles, including the unconfirmed states: {status: done, proof: &session [tests/drivers/iec104/wire/test_iec104_session.py, tests/drivers/iec104/test_iec104_interop.py]}
   state diagrams of clause 5.3: {status: todo, why: "the diagrams were not available. The states and the reasons for closing a connection follow lib60870-C: an S frame sent to a stopped station closes the connection, and an I frame sent to a controlling station that is waiting for STARTDT con is accepted"}
-  k and w, acknowledgement in I and S frames, wrap-around of sequence numbers: {status: done, proof: *session}
+  k and w, acknowledgement in I and S frames, sequence number wrap-around: {status: done, proof: *session}
   t1, t2, t3 and test frames: {status: done, proof: *session}
   t0: {status: done, how: "the timeout for establishing a connection", proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_driver_faults.py]}
-  t1 with a peer that falls silent: {status: done, proof: [tests/drivers/iec104/test_iec104_interop.py]}
-  the owner decides when frames are acknowledged, and is warned when t2 runs out: {status: done, proof: *session}
-  ASDUs in front of invalid data are still delivered: {status: done, proof: *session}
-  nothing is lost or reordered by cuts and delays, and only unacknowledged data are repeated: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_link.py]}
-  TLS with certificates on both sides: {status: done, how: "with c104 as the station, which rejects clients without a certificate", proof: &probe [tests/drivers/iec104/test_iec104_probe.py]}
-  rules of IEC 62351-3 on renegotiation, revocation and cipher suites: {status: todo, why: "that standard is not freely available and was not read. The gateway uses TLS 1.2 or later, with the cipher suites of the system's OpenSSL"}
+  t1 with a peer that stops responding: {status: done, proof: [tests/drivers/iec104/test_iec104_interop.py]}
+  the session's caller decides when frames are acknowledged, and is warned when t2 expires: {status: done, proof: *session}
+  ASDUs that precede invalid data are still delivered: {status: done, proof: *session}
+  disconnects and delays cause no loss or reordering, and only unacknowledged data is resent: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_link.py]}
+  mutual TLS: {status: done, how: "with c104 as the station, which rejects clients without a certificate", proof: &probe [tests/drivers/iec104/test_iec104_probe.py]}
+  IEC 62351-3 rules on renegotiation, revocation and cipher suites: {status: todo, why: "that standard is not freely available and was not read. The gateway uses TLS 1.2 or later, with the cipher suites of the system's OpenSSL"}
 
 asdu:
   sizes of cause, common address and object address; originator, test and P/N bits; SQ in both directions: {status: done, proof: &asdu [tests/drivers/iec104/test_iec104_asdu.py]}
-  other sizes than those of 104, with a peer: {status: todo, why: "no peer supports them; tested only by encoding and then decoding"}
+  field sizes other than those of 104, with a peer: {status: todo, why: "no peer supports them; tested only by encoding and then decoding"}
   types 1, 3, 5, 7, 9, 11, 13, 15, 20 and 30 to 40: {status: done, how: "the same values as c104 in both directions", proof: &peers [tests/drivers/iec104/test_iec104_interop.py, tests/drivers/iec104/test_iec104_wireshark.py]}
   quality of types 7 and 33 from c104: {status: todo, why: "c104 2.2.1 always sends bitstrings with quality 0; Wireshark decodes the quality that the gateway sends"}
   type 21: {status: done, how: "Wireshark decodes it; not tested with c104", proof: [tests/drivers/iec104/test_iec104_wireshark.py]}
@@ -40,15 +40,15 @@ asdu:
   value of types 51 and 64 from c104: {status: todo, why: "c104 2.2.1 always sends 0; it receives the values that the gateway sends correctly"}
   types 100, 101, 102, 103, 107: {status: done, proof: *peers}
   types 70, 105, 110, 111, 112: {status: done, how: "Wireshark decodes them; type 70 also occurs in a capture", proof: &wireshark [tests/drivers/iec104/test_iec104_wireshark.py, tests/drivers/iec104/test_iec104_asdu.py]}
-  types 120 to 125 of file transfer: {status: done, how: "the octets match a published trace", proof: &files [tests/drivers/iec104/wire/test_iec104_files.py]}
+  file transfer types 120 to 125: {status: done, how: "the octets match a published trace", proof: &files [tests/drivers/iec104/wire/test_iec104_files.py]}
   types 113, 126 and 127: {status: done, how: "scapy decodes them, and its authors had access to the standard", proof: &scapy [tests/drivers/iec104/test_iec104_scapy.py]}
   types 2 to 16 with CP24Time2a: {status: done, how: "104 does not use them; Wireshark decodes them", proof: *wireshark}
   types 17 to 19, 104, 106: {status: done, how: "104 does not use them; scapy decodes them", proof: *scapy}
   other types: {status: done, how: "kept as raw octets", proof: *asdu}
   all causes of transmission: {status: done, how: "the names follow Wireshark 4.0; every number from 0 to 63 is preserved", proof: *asdu}
-  cause and number of objects that a request may have: {status: done, how: "the codec decodes and encodes every combination; the server responds to invalid ones with the matching negative cause", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_requests.py]}
+  permitted cause and number of objects in a request: {status: done, how: "the codec decodes and encodes every combination; the server responds to invalid ones with the matching negative cause", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_requests.py]}
   an ASDU with a wrong length is logged and acknowledged, and affects nothing else: {status: done, how: "as client and as server", proof: [tests/drivers/iec104/test_iec104_asdu.py, &doubtful tests/drivers/iec104/test_iec104_doubtful.py, tests/drivers/iec104/test_iec104_controlled.py]}
-  any octets at all: {status: done, how: "in bounded time and memory", proof: [tests/drivers/iec104/wire/test_iec104_fuzz.py, tests/drivers/iec104/test_iec104_any.py]}
+  arbitrary octets: {status: done, how: "in bounded time and memory", proof: [tests/drivers/iec104/wire/test_iec104_fuzz.py, tests/drivers/iec104/test_iec104_any.py]}
   NaN with a payload: {status: todo, why: "a signalling NaN is decoded as a quiet NaN, which changes its octets"}
 
 time:
@@ -58,63 +58,63 @@ time:
 
 controlling station:
   value, quality and time of every type: {status: done, how: "a driver with a journal, connected to c104", proof: [tests/drivers/iec104/test_iec104_information.py, tests/drivers/iec104/test_iec104_zone.py, &c104driver tests/drivers/iec104/test_iec104_driver_interop.py]}
-  interrogation after each connect and initialisation, periodically, and by group: {status: done, proof: &driver [tests/drivers/iec104/test_iec104_driver.py]}
+  interrogation after each connection and initialisation, periodically, and by group: {status: done, proof: &driver [tests/drivers/iec104/test_iec104_driver.py]}
   an event during an interrogation is newer than the interrogated value: {status: done, proof: *driver}
-  points that are missing in a complete interrogation become bad, those missing in an incomplete one do not: {status: done, proof: [*doubtful]}
-  a station that falls silent or disappears among others becomes bad as a whole: {status: done, proof: [*doubtful]}
+  points missing from a complete interrogation become bad; points missing from an incomplete one do not: {status: done, proof: [*doubtful]}
+  all points of a station become bad if it stops responding or disappears while other stations remain: {status: done, proof: [*doubtful]}
   counter interrogation with freeze: {status: done, how: "tested with a scripted station; with c104, counters are interrogated without a freeze", proof: *driver}
   clock synchronisation, only while the gateway's clock is synchronised: {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, *c104driver]}
-  direct and selected commands, termination, read-back, limits, late answers: {status: done, proof: [tests/drivers/iec104/test_iec104_commands.py, *c104driver]}
+  direct and select-before-operate commands, termination, read-back, limits, late responses: {status: done, proof: [tests/drivers/iec104/test_iec104_commands.py, *c104driver]}
   "`acknowledge: received`": {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_storms.py]}
-  frames are acknowledged after they are on disk; a journal that is too slow stops data transfer: {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_storms.py]}
-  no event is lost or reordered by cuts, slow disks and crashes, and only unacknowledged ones arrive twice: {status: done, how: "200 seeds in virtual time, or any number with --fuzz; another test kills the real gateway", proof: [tests/drivers/iec104/test_iec104_storms.py, tests/system/test_iec104_stations.py]}
+  frames are acknowledged once they are on disk; a slow journal stops data transfer: {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_storms.py]}
+  disconnects, slow disks and crashes lose or reorder no event, and only unacknowledged events are duplicated: {status: done, how: "200 seeds in virtual time, or any number with --fuzz; another test kills the real gateway", proof: [tests/drivers/iec104/test_iec104_storms.py, tests/system/test_iec104_stations.py]}
   20,000 spontaneous values, none lost: {status: done, proof: [*c104driver]}
   redundancy groups, several hosts: {status: done, how: "in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py, tests/drivers/iec104/test_iec104_storms.py]}
-  redundancy groups with a station of somebody else: {status: todo, why: "c104 does not support redundancy groups as a station"}
-  a station that silently gives its data to another client: {status: done, how: "after t3 without traffic the gateway sends an S frame, and stations based on lib60870 then close the connection; tested in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py]}
-  one more interrogation after delayed data: {status: done, proof: *driver}
+  redundancy groups with a third-party station: {status: todo, why: "c104 does not support redundancy groups as a station"}
+  a station that silently switches its data to another client: {status: done, how: "after t3 without traffic the gateway sends an S frame, and stations based on lib60870 then close the connection; tested in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py]}
+  an additional interrogation after delayed data: {status: done, proof: *driver}
   periodic values within the deadband are not repeated: {status: done, proof: *driver}
-  test, reset process, read, parameters by `gateway probe iec104`: {status: done, how: "for parameters only the frames are checked, because c104 does not accept parameters", proof: *probe}
-  fetching files by `gateway probe iec104`: {status: done, how: "from the gateway's own server; the octets match a published trace", proof: [tests/drivers/iec104/wire/test_iec104_files.py, tests/drivers/iec104/test_iec104_probe.py]}
-  sending files by `gateway probe iec104`: {status: done, how: "to the gateway's own server, using the same message sequence as lib60870-C", proof: *probe}
-  sending files to a station of somebody else: {status: todo, why: "c104 does not accept files"}
-  query log by `gateway probe iec104`: {status: done, how: "sent to the gateway's own server; an ordinary file transfer follows", proof: *files}
+  test, reset process, read and parameters with `gateway probe iec104`: {status: done, how: "for parameters only the frames are checked, because c104 does not accept parameters", proof: *probe}
+  fetching files with `gateway probe iec104`: {status: done, how: "from the gateway's own server; the octets match a published trace", proof: [tests/drivers/iec104/wire/test_iec104_files.py, tests/drivers/iec104/test_iec104_probe.py]}
+  sending files with `gateway probe iec104`: {status: done, how: "to the gateway's own server, using the same message sequence as lib60870-C", proof: *probe}
+  sending files to a third-party station: {status: todo, why: "c104 does not accept files"}
+  query log with `gateway probe iec104`: {status: done, how: "sent to the gateway's own server; an ordinary file transfer follows", proof: *files}
 
 diagnosis:
-  frames in words: {status: done, proof: *asdu}
+  human-readable frames: {status: done, proof: *asdu}
   frames of a running session: {status: done, proof: *session}
   frames in a file, checked by `gateway validate`: {status: done, proof: [tests/drivers/test_frame_validation.py]}
-  simulated stations of a configuration: {status: done, proof: [tests/drivers/iec104/test_iec104_simulate.py]}
+  stations simulated from a configuration: {status: done, proof: [tests/drivers/iec104/test_iec104_simulate.py]}
 
 controlled station:
-  any point as an information object, events with time, answers without: {status: done, how: "c104 receives every type", proof: &c104server [tests/system/test_iec104_server.py]}
+  any point as an information object; events have a time tag, responses do not: {status: done, how: "c104 receives every type", proof: &c104server [tests/system/test_iec104_server.py]}
   spontaneous, cyclic, background scan, on request: {status: done, proof: &served [tests/drivers/iec104/test_iec104_controlled.py]}
   return information caused by a remote command (cause 11): {status: done, how: "for the first change within 10 s", proof: *served}
   return information caused by a local command (cause 12): {status: todo, why: "sent with cause 3"}
-  every event once and in order to each redundancy group, over cuts, stops and restarts: {status: done, how: "only unconfirmed events are resent", proof: [tests/drivers/iec104/test_iec104_cuts.py]}
+  each redundancy group gets every event once and in order, across disconnects, stops and restarts: {status: done, how: "only unconfirmed events are resent", proof: [tests/drivers/iec104/test_iec104_cuts.py]}
   20,000 values as fast as possible, none lost: {status: done, proof: *c104server}
-  SIGKILL under load, every committed event arrives: {status: done, how: "events that were confirmed in the last few tenths of a second may be resent", proof: *c104server}
-  two control centres without names in `clients` take no events from each other: {status: done, proof: *served}
-  one started connection for each group, the newest one; other addresses are refused: {status: done, proof: *served}
-  general and group interrogation with the values of one moment, later events after it: {status: done, proof: *served}
+  every committed event arrives after SIGKILL under load: {status: done, how: "events that were confirmed in the last few tenths of a second may be resent", proof: *c104server}
+  two control centres not named in `clients` do not consume each other's events: {status: done, proof: *served}
+  only the newest connection of each group is started; other addresses are rejected: {status: done, proof: *served}
+  general and group interrogation return a consistent snapshot, followed by later events: {status: done, proof: *served}
   counter interrogation, freeze: {status: done, proof: *served}
   counter reset: {status: exempt, why: "rejected, because the counters belong to the devices"}
-  sequence number of counters of other protocols: {status: todo, why: "always 0"}
+  sequence numbers for counters from other protocols: {status: todo, why: "always 0"}
   read, test command, end of initialisation: {status: done, proof: *served}
   clock synchronisation: {status: done, how: "rejected, or confirmed without setting the gateway's clock", proof: *served}
   reset process: {status: done, how: "rejected, or accepted with qualifier 1", proof: *served}
-  direct and selected commands of every type, confirmed with the result at the device: {status: done, proof: [tests/system/test_iec104_server.py, tests/drivers/iec104/test_iec104_controlled_commands.py]}
-  time-out of a selection, deactivation, selections end with their connection: {status: done, proof: &commands [tests/drivers/iec104/test_iec104_controlled_commands.py]}
-  length of a pulse (QU), QL: {status: todo, why: "accepted and ignored: the device's configuration applies instead"}
+  direct and select-before-operate commands of every type, confirmed with the device's result: {status: done, proof: [tests/system/test_iec104_server.py, tests/drivers/iec104/test_iec104_controlled_commands.py]}
+  selection timeout, deactivation, selections end with their connection: {status: done, proof: &commands [tests/drivers/iec104/test_iec104_controlled_commands.py]}
+  pulse duration (QU), QL: {status: todo, why: "accepted and ignored: the device's configuration applies instead"}
   commands with an old time tag: {status: done, how: "rejected; while the gateway's clock is not synchronised, all time-tagged commands are rejected", proof: *commands}
   unknown type, cause, common address and object address: {status: done, proof: *served}
   floods, half-open connections, repeated reconnects, commands while data transfer is stopped: {status: done, proof: *served}
-  which connection ends when two of a group are started: {status: todo, why: "the gateway closes the older connection. The standard was not available; lib60870 stops the older connection and keeps it open"}
-  TLS with certificates on both sides: {status: done, proof: *c104server}
-  session resumption and renegotiation of IEC 62351-3, revocation lists: {status: todo, why: "the behaviour is that of Python's ssl module"}
-  thresholds of measured values (110 to 113): {status: done, how: "sets a deadband for one group until the gateway restarts; kinds and qualifiers follow lib60870-C, and Wireshark decodes the responses", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_event_encoder.py]}
+  which connection is closed when two in a group are started: {status: todo, why: "the gateway closes the older connection. The standard was not available; lib60870 stops the older connection and keeps it open"}
+  mutual TLS: {status: done, proof: *c104server}
+  IEC 62351-3 session resumption and renegotiation, revocation lists: {status: todo, why: "the behaviour is that of Python's ssl module"}
+  thresholds for measured values (110 to 113): {status: done, how: "sets a deadband for one group until the gateway restarts; kinds and qualifiers follow lib60870-C, and Wireshark decodes the responses", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_event_encoder.py]}
   smoothing factor, low and high limit (110 to 112): {status: todo, why: "stored and confirmed as not in operation (POP); they have no effect"}
-  parameters with addresses of their own, in interrogations, for periodic transmission (113): {status: todo, why: "a parameter has the address of its measured value, because no peer was seen to use other addresses; periodic transmission is rejected, because the configuration defines it"}
+  parameters with separate addresses, in interrogations, for periodic transmission (113): {status: todo, why: "a parameter has the address of its measured value, because no peer was seen to use other addresses; periodic transmission is rejected, because the configuration defines it"}
   files that clients fetch (120 to 125): {status: done, how: "tested with the gateway's own client; the octets match a published trace", proof: [tests/drivers/iec104/wire/test_iec104_filing.py, &served_files tests/drivers/iec104/test_iec104_controlled_files.py]}
   directory (126): {status: done, how: "request and response use cause 5 and the last file is marked, as in stations based on lib60870-C; Wireshark decodes only the header", proof: [*served_files]}
   files that clients send: {status: done, how: "stored in one folder with a limit, and confirmed once they are on disk; tested with the gateway's own client, using the same message sequence as lib60870-C", proof: [*served_files]}

@@ -8,36 +8,36 @@ protocol: OPC UA (IEC 62541), binary encoding over TCP
 stack: {status: done, how: "in-house sans-IO stack in wire/"}
 
 wire:
-  structures of the standard, compiled on first use: {status: done, proof: [tests/drivers/opcua/wire/test_opcua_structures.py]}
-  spoiled messages: {status: done, how: "100,000 corrupted messages are each decoded or rejected, a million in `script/torture --fuzz 100000`; every service also receives complete requests with corrupted fields", proof: [tests/drivers/opcua/test_opcua_fuzz.py]}
+  standard structures, compiled on first use: {status: done, proof: [tests/drivers/opcua/wire/test_opcua_structures.py]}
+  malformed messages: {status: done, how: "100,000 corrupted messages are each decoded or rejected, a million in `script/torture --fuzz 100000`; every service also receives complete requests with corrupted fields", proof: [tests/drivers/opcua/test_opcua_fuzz.py]}
 
-  requests and answers in words for `gateway frames`, encrypted ones too: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py]}
+  human-readable requests and responses for `gateway frames`, including encrypted ones: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py]}
 
 security:
   Basic256Sha256, Aes128-Sha256-RsaOaep, Aes256-Sha256-RsaPss, signed or encrypted: {status: done, how: "asyncua and node-opcua connect with each of them", proof: &interop [tests/drivers/opcua/test_opcua_interop.py]}
-  clients of Eclipse Milo and open62541, with each policy: {status: done, proof: [tests/drivers/opcua/test_opcua_foreign_stacks.py]}
-  token renewal, overlapping tokens, sequence numbers that wrap, limits on chunks and messages: {status: done, proof: [tests/drivers/opcua/test_opcua_channel.py]}
-  certificates by time, use, URI, chain and revocation: {status: done, proof: [tests/drivers/opcua/test_opcua_certificates.py, tests/drivers/opcua/test_opcua_sessions.py]}
-  an alarm 90 days before the own certificate ends: {status: done, how: "the alarm clears when the certificate is replaced", proof: [tests/drivers/opcua/client/test_opcua_certificate_alarm.py, tests/system/test_opcua_server.py]}
-  users with passwords or certificates, anonymous ones refused: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py, tests/api/users/test_users.py]}
-  wrong passwords delay only their own user: {status: done, proof: [tests/drivers/opcua/test_opcua_failed_logins.py]}
-  sessions that outlive their connection, and limits on them: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py]}
-  GetEndpoints and FindServers with the host that the client asked for: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py]}
+  Eclipse Milo and open62541 clients, with each policy: {status: done, proof: [tests/drivers/opcua/test_opcua_foreign_stacks.py]}
+  token renewal, overlapping tokens, sequence number wrap-around, chunk and message limits: {status: done, proof: [tests/drivers/opcua/test_opcua_channel.py]}
+  certificate checks for validity period, usage, URI, chain and revocation: {status: done, proof: [tests/drivers/opcua/test_opcua_certificates.py, tests/drivers/opcua/test_opcua_sessions.py]}
+  an alarm 90 days before the gateway's certificate expires: {status: done, how: "the alarm clears when the certificate is replaced", proof: [tests/drivers/opcua/client/test_opcua_certificate_alarm.py, tests/system/test_opcua_server.py]}
+  users with passwords or certificates; anonymous users are rejected: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py, tests/api/users/test_users.py]}
+  wrong passwords delay only the affected user: {status: done, proof: [tests/drivers/opcua/test_opcua_failed_logins.py]}
+  sessions that outlive their connection, and session limits: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py]}
+  GetEndpoints and FindServers return the host that the client requested: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py]}
   RegisterServer at a discovery server: {status: todo, why: "not implemented yet"}
   elliptic curves: {status: todo, why: "not implemented yet"}
 
 address space:
-  standard nodes of the official node set, with references in both directions: {status: done, how: "each reference can be browsed from both ends", proof: &browse [tests/drivers/opcua/test_opcua_browse.py]}
-  site, devices and tags with NodeIds made of their names: {status: done, proof: *browse}
+  standard nodes from the official node set, with references in both directions: {status: done, how: "each reference can be browsed from both ends", proof: &browse [tests/drivers/opcua/test_opcua_browse.py]}
+  site, devices and tags with NodeIds derived from their names: {status: done, proof: *browse}
   device maps as ObjectTypes: {status: done, proof: *browse}
-  EURange, EngineeringUnits, EnumStrings, EnumValues, ValueAsText, states of switches, descriptions: {status: done, proof: &read [tests/drivers/opcua/test_opcua_read.py]}
-  units that UNECE Recommendation 20 does not have: {status: done, how: "served as text, without a code", proof: *browse}
-  type dictionaries of before version 1.04: {status: exempt, why: "the server uses only standard types, which every client already knows"}
-  PublishSubscribe, ServerConfiguration, RoleSet and other optional objects of the server: {status: todo, why: "omitted from the address space, because the server does not implement their functions"}
-  operation limits that are told and kept: {status: done, proof: [tests/drivers/opcua/wire/test_opcua_limits.py]}
+  EURange, EngineeringUnits, EnumStrings, EnumValues, ValueAsText, switch states, descriptions: {status: done, proof: &read [tests/drivers/opcua/test_opcua_read.py]}
+  units missing from UNECE Recommendation 20: {status: done, how: "served as text, without a code", proof: *browse}
+  type dictionaries from before version 1.04: {status: exempt, why: "the server uses only standard types, which every client already knows"}
+  PublishSubscribe, ServerConfiguration, RoleSet and other optional server objects: {status: todo, why: "omitted from the address space, because the server does not implement their functions"}
+  operation limits are advertised and enforced: {status: done, proof: [tests/drivers/opcua/wire/test_opcua_limits.py]}
   diagnostics of the server, its sessions and subscriptions: {status: done, proof: [tests/drivers/opcua/wire/test_opcua_diagnostics.py]}
-  diagnostics of sampling intervals, and of how sessions log in: {status: exempt, why: "both are optional; login diagnostics would expose information about other users to every client"}
-  memory of a further tag: {status: done, how: "less than 100 octets", proof: [tests/drivers/opcua/test_opcua_memory.py]}
+  sampling interval diagnostics and session security diagnostics: {status: exempt, why: "both are optional; login diagnostics would expose information about other users to every client"}
+  memory per additional tag: {status: done, how: "less than 100 octets", proof: [tests/drivers/opcua/test_opcua_memory.py]}
 
 view services:
   Browse and BrowseNext with all masks, directions and continuation points: {status: done, proof: *browse}
@@ -46,18 +46,18 @@ view services:
   QueryFirst and QueryNext: {status: exempt, why: "optional, and clients do not use them"}
 
 attribute services:
-  Read of every attribute, with index ranges and the times asked for: {status: done, proof: *read}
+  Read of every attribute, with index ranges and the requested timestamps: {status: done, proof: *read}
   MaxAge after a write: {status: done, proof: [tests/drivers/opcua/test_opcua_read_after_write.py]}
   MaxAge of other reads: {status: exempt, why: "the last value is returned with its timestamp; most clients always send 0, and would otherwise dictate the polling rate of the devices"}
-  quality and status codes, both ways: {status: done, proof: [tests/drivers/opcua/test_opcua_quality.py]}
+  conversion between quality and status codes in both directions: {status: done, proof: [tests/drivers/opcua/test_opcua_quality.py]}
   Write as a command, with its result as status code: {status: done, proof: &write [tests/drivers/opcua/test_opcua_write.py]}
   SourceTimestamp of a write: {status: exempt, why: "ignored instead of rejected, because asyncua and other clients always send one; the value that is read back has the device's timestamp"}
-  HistoryRead of raw values, both ways, with bounds and continuation points: {status: done, proof: &history [tests/drivers/opcua/history/test_opcua_history.py]}
-  HistoryRead at times: {status: done, how: "each value applies until the next one", proof: *history}
+  HistoryRead of raw values, forwards and backwards, with bounds and continuation points: {status: done, proof: &history [tests/drivers/opcua/history/test_opcua_history.py]}
+  HistoryRead at specified times: {status: done, how: "each value applies until the next one", proof: *history}
   HistoryRead with Average, TimeAverage, TimeAverage2, Total, Total2, Minimum, Maximum, Minimum2, Maximum2, Range, Count, Start, End, Delta, Interpolative, DurationGood, DurationBad, PercentGood, PercentBad: {status: done, proof: *history}
-  aggregates of unknown time, of any number of values, equal to windows; bounds in pages; HA Configuration: {status: done, proof: [tests/drivers/opcua/history/test_opcua_history_limits.py, tests/pipeline/windows/test_same_aggregates.py]}
+  aggregates over periods without data and over any number of values, consistent with windows; paged bounds; HA Configuration: {status: done, proof: [tests/drivers/opcua/history/test_opcua_history_limits.py, tests/pipeline/windows/test_same_aggregates.py]}
   an AggregateConfiguration chosen by the client: {status: todo, why: "the server's defaults always apply"}
-  HistoryRead of events, filtered and in pages: {status: done, how: "read from the journal, also across a restart", proof: [tests/drivers/opcua/events/test_opcua_event_history.py, tests/system/test_opcua_server.py]}
+  HistoryRead of events, filtered and paged: {status: done, how: "read from the journal, also across a restart", proof: [tests/drivers/opcua/events/test_opcua_event_history.py, tests/system/test_opcua_server.py]}
   modified values and HistoryUpdate: {status: exempt, why: "the gateway never changes a recorded value; both are rejected as unsupported"}
   annotations, transitions, deviations and bounds as aggregates: {status: todo, why: "not implemented yet"}
 
@@ -65,18 +65,18 @@ subscriptions:
   sampling intervals, queues, overflow, deadbands, triggers, modes, triggering links: {status: done, proof: &sampling [tests/drivers/opcua/test_opcua_sampling.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
   publishing, keep-alives, priorities, lifetimes, limits: {status: done, proof: &publishing [tests/drivers/opcua/subscriptions/test_opcua_publishing.py]}
   Republish and TransferSubscriptions: {status: done, how: "a client gets every value exactly once despite lost messages and disconnections", proof: [tests/drivers/opcua/test_opcua_lossy_clients.py, tests/drivers/opcua/test_opcua_subscribe.py]}
-  CPU time of a notification: {status: done, how: "at most a tenth of what asyncua's server needs", proof: [tests/drivers/opcua/test_opcua_cost.py]}
+  CPU time per notification: {status: done, how: "at most a tenth of what asyncua's server needs", proof: [tests/drivers/opcua/test_opcua_cost.py]}
   AggregateFilter: {status: done, how: "the same aggregates as in history", proof: [tests/drivers/opcua/test_opcua_aggregates.py]}
-  a thousand attempts to connect at once: {status: done, how: "an active client still gets responses in the meantime", proof: [tests/drivers/opcua/test_opcua_crowds.py]}
-  thousands of clients that vanish: {status: done, how: "memory use is unchanged after 10,000 such clients", proof: [tests/drivers/opcua/wire/test_opcua_cuts.py]}
+  a thousand simultaneous connection attempts: {status: done, how: "an active client still gets responses in the meantime", proof: [tests/drivers/opcua/test_opcua_crowds.py]}
+  thousands of clients that disappear: {status: done, how: "memory use is unchanged after 10,000 such clients", proof: [tests/drivers/opcua/wire/test_opcua_cuts.py]}
 
 other services:
-  events of devices, commands and the configuration, with select and where clauses: {status: done, how: "all basic operators are supported; only engineers receive audit events; if events are lost, one event reports the loss", proof: [tests/drivers/opcua/events/test_opcua_events.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
+  device, command and configuration events, with select and where clauses: {status: done, how: "all basic operators are supported; only engineers receive audit events; if events are lost, one event reports the loss", proof: [tests/drivers/opcua/events/test_opcua_events.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
   alarms and conditions: {status: done, how: "Acknowledge, Confirm, AddComment, shelving, out of service, ConditionRefresh; the alarm lists of node-opcua and asyncua work with them", proof: [tests/drivers/opcua/alarms/test_opcua_alarms.py, tests/drivers/opcua/alarms/test_opcua_alarms_interop.py, tests/system/test_opcua_server.py]}
   ConditionBranches, dialogs, Enable and Disable: {status: exempt, why: "an alarm has only one state that awaits operator action, and the configuration alone determines whether the alarm exists"}
-  audit events of what people do to alarms: {status: todo, why: "the alarm's own event names the user who acted; the audit file has the full record"}
-  Call, with arguments checked before anything runs: {status: done, proof: &call [tests/drivers/opcua/test_opcua_call.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
-  methods that users declare, and those that every device has: {status: done, proof: *call}
+  audit events for operator actions on alarms: {status: todo, why: "the alarm's own event names the user who acted; the audit file has the full record"}
+  Call, with arguments validated before execution: {status: done, proof: &call [tests/drivers/opcua/test_opcua_call.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
+  user-declared methods, and the built-in methods of every device: {status: done, proof: *call}
   GetMonitoredItems and ResendData of the Server object: {status: done, proof: [tests/drivers/opcua/test_opcua_subscribe.py]}
 
 tools:
@@ -88,34 +88,34 @@ tools:
   gateway opcua certificates, trust, renew: {status: done, proof: [tests/drivers/opcua/test_opcua_certificates.py]}
 
 client:
-  addresses, faults of a configuration, and the node in `gateway explain`: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_link.py]}
-  tags by a path with wildcards: {status: done, how: "discovered on the first connection and remembered afterwards; tested against asyncua's server", proof: [tests/system/test_discovered_tags.py, tests/config/test_discovered_tags.py, tests/runtime/test_discovered_tags.py]}
-  sessions signed and encrypted, paths, writes: {status: done, how: "built on asyncua, which is imported only if a link reads from a server", proof: [tests/drivers/opcua/client/test_opcua_client.py, tests/drivers/opcua/client/test_opcua_client_library.py]}
-  the server pinned, passwords read anew, tokens renewed: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_security.py]}
-  quality, types, operation limits, writes in the node's own type and read back: {status: done, how: "against node-opcua's server", proof: &outages [tests/drivers/opcua/client/test_opcua_client_outages.py]}
-  cut and silent connections, the gap read from the server's history, no value twice: {status: done, proof: *outages}
-  histories that are written late, coarse times, clocks that are days off or were set, queues that overflow: {status: done, how: "each value arrives exactly once, tested with random disconnections; also after a start from a real journal", proof: [tests/drivers/opcua/client/test_opcua_client_gaps.py, tests/drivers/opcua/client/test_opcua_client_start.py]}
-  the rest of a long outage, if the gateway stops while it reads it beside live values: {status: done, how: "each value arrives exactly once, even if the gateway is killed at any moment or several outages are nested", proof: [tests/drivers/opcua/client/test_opcua_client_kills.py, tests/system/test_opcua_client.py]}
-  servers that forget subscriptions, know nodes only later, take few items or short requests, and spoiled answers: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_servers.py]}
+  addresses, configuration errors, and the node in `gateway explain`: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_link.py]}
+  tags selected by a path with wildcards: {status: done, how: "discovered on the first connection and remembered afterwards; tested against asyncua's server", proof: [tests/system/test_discovered_tags.py, tests/config/test_discovered_tags.py, tests/runtime/test_discovered_tags.py]}
+  signed and encrypted sessions, paths, writes: {status: done, how: "built on asyncua, which is imported only if a link reads from a server", proof: [tests/drivers/opcua/client/test_opcua_client.py, tests/drivers/opcua/client/test_opcua_client_library.py]}
+  server pinning, password reloading, token renewal: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_security.py]}
+  quality, types, operation limits, writes in the node's data type with read-back: {status: done, how: "against node-opcua's server", proof: &outages [tests/drivers/opcua/client/test_opcua_client_outages.py]}
+  broken and unresponsive connections; the gap is filled from the server's history without duplicates: {status: done, proof: *outages}
+  history that is written late, coarse timestamps, clocks that are days off or were adjusted, queue overflows: {status: done, how: "each value arrives exactly once, tested with random disconnections; also after a start from a real journal", proof: [tests/drivers/opcua/client/test_opcua_client_gaps.py, tests/drivers/opcua/client/test_opcua_client_start.py]}
+  backfill of a long outage resumes if the gateway stops while reading it alongside live values: {status: done, how: "each value arrives exactly once, even if the gateway is killed at any moment or several outages are nested", proof: [tests/drivers/opcua/client/test_opcua_client_kills.py, tests/system/test_opcua_client.py]}
+  servers that lose subscriptions, create nodes late, limit items or request size, or send malformed responses: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_servers.py]}
   nodes that appear late or return, limits on Publish requests, revised queues and intervals in the status: {status: done, proof: &recovery [tests/drivers/opcua/client/test_opcua_client_recovery.py]}
   subscriptions that continue after an outage: {status: done, how: "uses the same session or TransferSubscriptions, with Republish", proof: [tests/drivers/opcua/client/test_opcua_client_recovery.py, tests/drivers/opcua/client/test_opcua_client_trust.py]}
-  writes and calls whose status leaves doubt are unknown: {status: done, proof: *recovery}
+  writes and calls with an ambiguous status have the result unknown: {status: done, proof: *recovery}
   notifications whose extension object has the length -1: {status: done, how: "tested with constructed messages, not with a real panel", proof: *recovery}
   structure values whose extension object has the length -1: {status: todo, why: "if such a value is inside a Variant, the message cannot be decoded and the link reconnects"}
-  stand-by servers tested beforehand, a warning before a server's certificate expires: {status: done, proof: &trust [tests/drivers/opcua/client/test_opcua_client_trust.py]}
-  Basic256 and Basic128Rsa15, only by name: {status: done, how: "against asyncua's server", proof: *trust}
+  standby servers tested in advance, a warning before a server's certificate expires: {status: done, proof: &trust [tests/drivers/opcua/client/test_opcua_client_trust.py]}
+  Basic256 and Basic128Rsa15, only if configured explicitly: {status: done, how: "against asyncua's server", proof: *trust}
   ServerState and ServiceLevel: {status: todo, why: "not read; quality comes from each value's status, and a standby server is used only when the connection fails"}
-  all tags of a device read at once when somebody asks: {status: done, proof: [tests/console/test_reading_now.py]}
+  on-demand read of all tags of a device: {status: done, proof: [tests/console/test_reading_now.py]}
   values from before the gateway started: {status: done, how: "read starting from the last value in the journal; the test kills the gateway three times", proof: [tests/system/test_opcua_client.py]}
-  values from history marked in payloads: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_outages.py, tests/uplink/mqtt/test_past_values.py]}
-  arrays and structures, also of the server's own types, read and written: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_structures.py, tests/drivers/opcua/test_opcua_custom_types.py]}
-  method calls; events, with alarms that are active already, and those of an outage from the server's history: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_methods.py]}
-  CPU time of a received value: {status: done, how: "at most half of what asyncua's own handler needs", proof: [tests/drivers/opcua/client/test_opcua_client_cost.py]}
-  types of servers before version 1.04, which describe them in a dictionary: {status: done, how: "against Eclipse Milo and asyncua", proof: [tests/drivers/opcua/test_opcua_type_lookup.py, tests/drivers/opcua/test_opcua_foreign_stacks.py]}
+  values from history are marked in payloads: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_outages.py, tests/uplink/mqtt/test_past_values.py]}
+  reading and writing arrays and structures, including server-defined types: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_structures.py, tests/drivers/opcua/test_opcua_custom_types.py]}
+  method calls; events, including alarms that are already active, and events missed in an outage from the server's history: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_methods.py]}
+  CPU time per received value: {status: done, how: "at most half of what asyncua's own handler needs", proof: [tests/drivers/opcua/client/test_opcua_client_cost.py]}
+  types that servers before version 1.04 describe in a dictionary: {status: done, how: "against Eclipse Milo and asyncua", proof: [tests/drivers/opcua/test_opcua_type_lookup.py, tests/drivers/opcua/test_opcua_foreign_stacks.py]}
   bit fields, fixed lengths and opaque types in a type dictionary: {status: todo, why: "tags of these types have bad quality, with the reason"}
   matrices and extreme values, read and written back: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_values.py, tests/drivers/opcua/test_opcua_foreign_stacks.py]}
   a key for text that is not UTF-8: {status: todo, why: "such text has uncertain quality, and U+FFFD replaces each lost character"}
-  servers of Eclipse Milo and open62541, with each policy: {status: done, proof: [tests/drivers/opcua/test_opcua_foreign_stacks.py]}
+  Eclipse Milo and open62541 servers, with each policy: {status: done, proof: [tests/drivers/opcua/test_opcua_foreign_stacks.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance:

@@ -6,48 +6,48 @@ stack: {status: done, how: "firmware_bridge/wire: CBOR, messages, line framing f
 peers:
   Zephyr 4.4 as a Linux process, over UDP and a serial port: {status: done, proof: &zephyr [tests/drivers/rtos/test_rtos_zephyr.py]}
   Zephyr 4.4 with MCUboot on an emulated microbit: {status: done, proof: *zephyr}
-  a board on a desk: {status: exempt, why: "never tested; `gateway probe rtos … selftest` checks your board in a minute"}
+  a physical board: {status: exempt, why: "never tested; `gateway probe rtos … selftest` checks your board in a minute"}
   Linux, with the agent: {status: done, proof: &agent [tests/firmware_bridge/test_agent.py, tests/drivers/rtos/test_rtos_agent.py]}
   smpclient and mcumgr-toolkit as clients of the agent and of the simulated board: {status: done, proof: &clients [tests/firmware_bridge/test_third_party_clients.py]}
   FreeRTOS 11.2.0 as a Linux process, with the agent in C++ firmware: {status: done, proof: &freertos [tests/firmware_bridge/test_agent_on_freertos.py]}
-  a Cortex-M3 without a system of others, emulated, with the agent on its serial port: {status: done, proof: &m3 [tests/firmware_bridge/test_agent_on_a_microcontroller.py]}
+  an emulated Cortex-M3 without a third-party operating system, with the agent on its serial port: {status: done, proof: &m3 [tests/firmware_bridge/test_agent_on_a_microcontroller.py]}
   Zephyr 3.5, with the agent as a module: {status: exempt, why: "the tests use a mock (tests/firmware_bridge/test_agent_ports.py). Tested manually on 2026-12-24 over UDP with the development tree of 3.5 (3.4.99) on board native_sim_64, which is a Linux process: selftest, tasks, heap, a pool, a timer, jobs, a missed deadline, a priority inversion, points, signed writes, a buffer, leases, and that the standard SMP groups are locked without the key. Image updates were not tested"}
   Zephyr 4, with the agent as a module: {status: exempt, why: "never built with Zephyr 4: the port is based on its public headers, and runs against a mock"}
   VxWorks, QNX: {status: exempt, why: "never run on the real systems. The agent's ports are based on public manuals and headers, and run against mocks (tests/firmware_bridge/test_agent_ports.py); firmware_bridge/agent/README.md explains how to test them"}
 
 reading:
   tasks with priority, rank, state, stack and load: {status: done, proof: *zephyr}
-  counters of the firmware: {status: done, proof: *zephyr}
+  firmware counters: {status: done, proof: *zephyr}
   memory pools: {status: done, how: "requires the agent; Zephyr 4.4 alone has no memory pool statistics", proof: [tests/firmware_bridge/test_agent_internals.py, tests/firmware_bridge/test_agent_pages.py]}
-  values of the application with the board's time, deadlines, locks, timers, the log, why it started: {status: done, proof: *agent}
-  which job can be late: {status: done, proof: &simulated [tests/firmware_bridge/test_simulated_board.py]}
+  application values with the board's timestamps, deadlines, locks, timers, the log, the reset reason: {status: done, proof: *agent}
+  which jobs can miss their deadline: {status: done, proof: &simulated [tests/firmware_bridge/test_simulated_board.py]}
   interrupts, missed deadlines, priority inversions: {status: done, proof: *m3}
   heaps: {status: done, proof: [tests/firmware_bridge/test_agent_on_freertos.py, tests/firmware_bridge/test_agent_internals.py, &lacking tests/drivers/rtos/test_rtos_lacking.py]}
-  what a system cannot do, as a fault of the configuration that says what there is instead: {status: done, proof: [*lacking]}
-  stacks and loads that the firmware does not measure are not good: {status: done, proof: &imperfect [tests/drivers/rtos/test_rtos_imperfect_boards.py]}
-  priorities of Zephyr before 3.2, which have no sign: {status: done, how: "tested with scripted responses", proof: *imperfect}
-  more tasks than the agent can list are reported: {status: done, proof: *freertos}
-  a point whose task has stopped setting it: {status: todo, why: "the firmware declares no period for a point, so the point stays good as long as the board responds; job:NAME.missed reveals a task that hangs"}
+  an unsupported feature is a configuration error that lists the alternatives: {status: done, proof: [*lacking]}
+  stacks and loads that the firmware does not measure do not have good quality: {status: done, proof: &imperfect [tests/drivers/rtos/test_rtos_imperfect_boards.py]}
+  unsigned priorities of Zephyr before 3.2: {status: done, how: "tested with scripted responses", proof: *imperfect}
+  having more tasks than the agent can list is reported: {status: done, proof: *freertos}
+  a point that its task no longer updates: {status: todo, why: "the firmware declares no period for a point, so the point stays good as long as the board responds; job:NAME.missed reveals a task that hangs"}
 
 control:
-  by hand: {status: done, how: "gateway probe rtos", proof: &hand [tests/drivers/rtos/tools/test_rtos_by_hand.py]}
+  manual control: {status: done, how: "gateway probe rtos", proof: &hand [tests/drivers/rtos/tools/test_rtos_by_hand.py]}
   restart: {status: done, how: "gateway probe rtos … reset", proof: *zephyr}
-  writing values, signed and once only: {status: done, proof: *agent}
-  priorities and masked interrupts that return by themselves: {status: done, proof: [tests/drivers/rtos/test_rtos_agent.py, tests/firmware_bridge/test_agent_on_a_microcontroller.py]}
-  a suspended task resumes, also with more tasks than the agent can list: {status: done, proof: *freertos}
-  an expired command is not repeated, and one in doubt is unknown: {status: done, proof: *imperfect}
+  writing values, signed and executed only once: {status: done, proof: *agent}
+  changed priorities and masked interrupts are restored automatically: {status: done, proof: [tests/drivers/rtos/test_rtos_agent.py, tests/firmware_bridge/test_agent_on_a_microcontroller.py]}
+  a suspended task resumes, even with more tasks than the agent can list: {status: done, proof: *freertos}
+  an expired command is not retried, and an ambiguous outcome is reported as unknown: {status: done, proof: *imperfect}
   jobs started by a command: {status: done, proof: *agent}
   missed deadlines and priority inversions as alarms: {status: done, proof: &substitute [tests/drivers/rtos/test_rtos_substitute.py]}
-  recipes and other data in buffers of the board: {status: done, proof: *agent}
-  health tags that the gateway finds by itself: {status: done, proof: *agent}
+  recipes and other data in the board's buffers: {status: done, proof: *agent}
+  automatically discovered health tags: {status: done, proof: *agent}
 
 firmware:
-  an image is checked, sent, tried, kept, and for good replaced by the one before where nobody confirms it: {status: done, how: "gateway probe rtos", proof: *zephyr}
-  an update by command, with a verified signature, only while a condition of the site holds: {status: done, proof: *zephyr}
-  an update by hand with a verified signature: {status: done, proof: *hand}
-  signatures with Ed25519, ECDSA P-256 and RSA, as imgtool 2.5 makes them: {status: done, proof: [tests/firmware_bridge/test_signed_images.py]}
-  a new image that hangs or that nobody confirms is given up by the board itself: {status: done, proof: [tests/firmware_bridge/test_agent_internals.py, tests/firmware_bridge/test_simulated_board.py]}
-  a simulated board, also in the place of one that does not answer: {status: done, proof: *substitute}
+  an image is checked, uploaded, tested and confirmed, or permanently rolled back if it is not confirmed: {status: done, how: "gateway probe rtos", proof: *zephyr}
+  an update by command, with a verified signature, only while a site condition is true: {status: done, proof: *zephyr}
+  a manual update with a verified signature: {status: done, proof: *hand}
+  Ed25519, ECDSA P-256 and RSA signatures, as created by imgtool 2.5: {status: done, proof: [tests/firmware_bridge/test_signed_images.py]}
+  the board itself rolls back a new image that hangs or is not confirmed: {status: done, proof: [tests/firmware_bridge/test_agent_internals.py, tests/firmware_bridge/test_simulated_board.py]}
+  a simulated board, including as a substitute for an unresponsive one: {status: done, proof: *substitute}
   files: {status: done, proof: *zephyr}
   settings: {status: done, how: "Zephyr's test firmware has no settings to change, so they are tested with mcumgr-toolkit and the simulated board", proof: *clients}
 

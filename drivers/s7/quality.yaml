@@ -10,27 +10,27 @@ peers:
 
 reading:
   inputs, outputs, flags and data blocks, in all listed types: {status: done, proof: *snap7}
-  addresses as people write them: {status: done, proof: &blocks [tests/drivers/s7/test_s7_variables.py]}
-  few requests, and no number in two parts: {status: done, proof: *blocks}
-  a missing address costs only its tag: {status: done, proof: *snap7}
-  a data block that returns is read with as few requests as before: {status: done, proof: &habits [tests/drivers/s7/test_s7_habits.py]}
+  addresses in common notations: {status: done, proof: &blocks [tests/drivers/s7/test_s7_variables.py]}
+  few requests, and no number is split across two: {status: done, proof: *blocks}
+  a missing address affects only its own tag: {status: done, proof: *snap7}
+  a data block that reappears is read with as few requests as before: {status: done, proof: &habits [tests/drivers/s7/test_s7_habits.py]}
   a CPU in STOP: {status: done, proof: *snap7}
-  a CPU that refuses to report its mode, or hangs up instead: {status: done, how: "with a simulated controller", proof: *habits}
+  a CPU that rejects the request for its mode, or disconnects instead: {status: done, how: "with a simulated controller", proof: *habits}
   responses in several ISO packets: {status: done, how: "with a simulated controller", proof: *habits}
-  a busy controller is asked again in the next scan: {status: done, proof: *habits}
-  strings of up to 254 characters with any PDU, and text in a wrong encoding: {status: done, proof: *habits}
+  a request to a busy controller is retried in the next scan: {status: done, proof: *habits}
+  strings of up to 254 characters with any PDU size, and text in a wrong encoding: {status: done, proof: *habits}
   PUT/GET not allowed: {status: done, how: "tested with a proxy that inserts the error code into the response", proof: *snap7}
-  a controller that is gone, silent or answers nonsense: {status: done, proof: *snap7}
+  a controller that is unreachable, is unresponsive or sends invalid responses: {status: done, proof: *snap7}
   symbolic names and optimized data blocks: {status: todo, why: "they need a different protocol; the controller's OPC UA server provides them"}
   timers, counters, dates, Char, WString, S5Time, arrays: {status: todo, why: "not implemented"}
   several data blocks in one request: {status: todo, why: "not implemented: each data block needs a separate request"}
-  TSAPs of LOGO! and S7-200, connections as OP: {status: todo, why: "not implemented: the gateway connects only by rack and slot, as PG"}
+  TSAPs of LOGO! and S7-200, OP connections: {status: todo, why: "not implemented: the gateway connects only by rack and slot, as PG"}
 
 writing:
   all listed types, with read-back: {status: done, proof: *snap7}
-  a bit alone: {status: done, proof: *snap7}
-  a write that may have had an effect is never rejected: {status: done, proof: *habits}
-  a write without an answer is unknown, and not repeated: {status: done, proof: *snap7}
+  a single bit: {status: done, proof: *snap7}
+  a write that may have taken effect is never reported as rejected: {status: done, proof: *habits}
+  a write without a response is reported as unknown, and not retried: {status: done, proof: *snap7}
 
 conformance:
   device-clock: &no-time {status: exempt, why: "a response has no timestamp; values always get the gateway's time"}

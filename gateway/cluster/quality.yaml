@@ -9,40 +9,40 @@ store:
   linearizable under loss, delay, partitions, crashes and clock errors: {status: done, how: "simulated", proof: [tests/simulation/test_simulated_cluster.py, tests/simulation/test_mutants.py]}
   clients watch keys, and get every revision once and in order even if their member is killed: {status: done, proof: [tests/cluster/test_watching.py, tests/cluster/test_watch_client.py, tests/cluster/test_watching_members.py]}
   "`gateway cluster watch`": {status: done, proof: [tests/cluster/test_watch_command.py]}
-  keys that are deleted with their client (leases): {status: done, proof: [tests/cluster/test_lease.py]}
+  keys that are deleted when their client goes away (leases): {status: done, proof: [tests/cluster/test_lease.py]}
   changes older than those in memory: {status: todo, why: "the watch is rejected with an error that gives the oldest available revision; the log is not searched"}
-  a limit for the whole store: {status: todo, why: "the size of each key and value is limited, but not the number of keys; all keys are held in memory"}
+  a size limit for the entire store: {status: todo, why: "the size of each key and value is limited, but not the number of keys; all keys are held in memory"}
 
 files beside the store:
-  the whole old or the whole new one on every member, with one killed in the middle; a few MB of memory: {status: done, proof: &files [tests/cluster/test_files.py]}
-  a gateway outside, over a line that is cut in the middle: {status: done, proof: *files}
-  damaged, unfinished and too large ones leave nothing: {status: done, proof: [tests/cluster/test_contents.py, tests/cluster/test_cluster_files.py]}
-  one that is damaged on disk is never served, and is replaced: {status: done, proof: [tests/cluster/test_damaged_files.py]}
-  damage is found in files that nobody reads: {status: todo, why: "a member verifies its copy of a file only when the file is read; unlike objects, files are not scanned periodically"}
+  atomic replacement on every member, even if one is killed midway; a few MB of memory: {status: done, proof: &files [tests/cluster/test_files.py]}
+  a gateway outside the cluster, over a connection that breaks midway: {status: done, proof: *files}
+  corrupt, incomplete and oversized files leave nothing behind: {status: done, proof: [tests/cluster/test_contents.py, tests/cluster/test_cluster_files.py]}
+  a file that is corrupt on disk is never served, and is replaced: {status: done, proof: [tests/cluster/test_damaged_files.py]}
+  corruption is detected in files that are never read: {status: todo, why: "a member verifies its copy of a file only when the file is read; unlike objects, files are not scanned periodically"}
   with pbft: {status: exempt, why: "members that do not trust each other do not store files"}
 
 log:
-  after a restart it has everything that was acknowledged, or says what it lost: {status: done, proof: [tests/cluster/test_member_log.py, tests/cluster/consensus/test_log_model.py, tests/simulation/test_power_cuts.py]}
-  all mutants of the code were tried: {status: todo, why: "only some mutants were run; every surviving mutant was reviewed, see docs/development/testing.md"}
+  after a restart the log has every acknowledged entry, or reports what it lost: {status: done, proof: [tests/cluster/test_member_log.py, tests/cluster/consensus/test_log_model.py, tests/simulation/test_power_cuts.py]}
+  all mutants of the code were tested: {status: todo, why: "only some mutants were run; every surviving mutant was reviewed, see docs/development/testing.md"}
 
 real processes:
-  three members that are killed, suspended, cut off, deaf or slow; histories are checked for consistency: {status: done, proof: &real [tests/cluster/test_cluster_processes.py]}
-  five members in networks of their own, two cut off, packets lost: {status: done, proof: *real}
-  disk full under the leader: {status: done, proof: *real}
-  disk errors (EIO) of a real member: {status: todo, why: "tested only in simulation"}
+  three members that are killed, suspended, partitioned, unable to receive or slow; histories are checked for consistency: {status: done, proof: &real [tests/cluster/test_cluster_processes.py]}
+  five members in separate networks, two partitioned, with packet loss: {status: done, proof: *real}
+  a full disk on the leader: {status: done, proof: *real}
+  disk errors (EIO) on a real member: {status: todo, why: "tested only in simulation"}
   members on different machines: {status: todo, why: "tested on one machine, with network namespaces"}
-  faults for days: {status: todo, why: "script/torture cluster has run only for minutes"}
-  join by SIGHUP, remove, transfer; a leader that stops hands over: {status: done, proof: [tests/cluster/test_membership_changes.py]}
-  snapshot to a file, and a new cluster from it: {status: done, proof: [tests/cluster/test_other_algorithms.py]}
+  fault injection over several days: {status: todo, why: "script/torture cluster has run only for minutes"}
+  join by SIGHUP, remove, transfer; a leader that stops transfers leadership: {status: done, proof: [tests/cluster/test_membership_changes.py]}
+  snapshot to a file, and a new cluster restored from it: {status: done, proof: [tests/cluster/test_other_algorithms.py]}
 
 refused, and nothing changed:
   wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/test_rejections.py]}
-  replayed and oversized frames, invalid data, damaged and older snapshots: {status: done, proof: [tests/cluster/test_rejections.py, tests/cluster/test_cluster_frames.py]}
-  state of another member: {status: done, proof: [tests/cluster/embedded/test_cluster_init.py]}
-  a second gateway that runs as a member, by all others: {status: todo, why: "a member that has not seen the state that the duplicate lacks may accept the duplicate, and then rejects the original"}
+  replayed and oversized frames, invalid data, corrupt and older snapshots: {status: done, proof: [tests/cluster/test_rejections.py, tests/cluster/test_cluster_frames.py]}
+  another member's state: {status: done, proof: [tests/cluster/embedded/test_cluster_init.py]}
+  all other members reject a duplicate of a member: {status: todo, why: "a member that has not seen the state that the duplicate lacks may accept the duplicate, and then rejects the original"}
   revoked certificates: {status: todo, why: "revocation lists are not read; remove the member from `members`"}
 
 in the gateway:
-  only the leading gateway carries out commands: {status: done, proof: [tests/cluster/test_leading_commands.py]}
-  other parts of the gateway learn who leads and what was decided: {status: done, proof: [tests/cluster/test_channels.py]}
-  publish rules only for the leading gateway: {status: todo, why: "values that the other gateways read during a leader change would be late or missing"}
+  only the leader executes commands: {status: done, proof: [tests/cluster/test_leading_commands.py]}
+  other parts of the gateway are notified of the leader and of decisions: {status: done, proof: [tests/cluster/test_channels.py]}
+  publish rules that apply only on the leader: {status: todo, why: "values that the other gateways read during a leader change would be late or missing"}

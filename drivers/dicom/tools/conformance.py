@@ -42,7 +42,7 @@ class Service(NamedTuple):
 
 
 _STORED: Final = "C-ECHO, and C-STORE of every class in every transfer syntax, unchanged"
-_SERVED: Final = "C-FIND, C-MOVE and C-GET by patient, study, series and image, for callers of their own"
+_SERVED: Final = "C-FIND, C-MOVE and C-GET by patient, study, series and image, with a separate caller list"
 _SEARCHED: Final = "searches of archives and worklists, with `gateway probe dicom --find`"
 SERVICES: Final = (
     Service("Storage", (), _STORED, "C-STORE, in the stored transfer syntax or another uncompressed one"),
@@ -56,19 +56,19 @@ SERVICES: Final = (
         "Query/Retrieve, study root",
         (terms.STUDY_ROOT_FIND, terms.STUDY_ROOT_MOVE, terms.STUDY_ROOT_GET),
         _SERVED,
-        "C-MOVE and C-GET with C-CANCEL, for orders, requests and by hand",
+        "C-MOVE and C-GET with C-CANCEL, triggered by orders, by requests or manually",
     ),
     Service(
         "Modality worklist",
         (terms.WORKLIST,),
-        "worklist from orders in HL7 v2, in the character set that a modality asks for",
+        "worklist from HL7 v2 orders, in the character set that the modality requests",
         _SEARCHED,
     ),
     Service(
         "Modality performed procedure step",
         (terms.PROCEDURE_STEP,),
-        "performed procedure steps, which move the worklist on",
-        "performed procedure steps of modalities, passed on to another system",
+        "performed procedure steps, which update the worklist",
+        "performed procedure steps from modalities, forwarded to another system",
     ),
     Service(
         "Storage commitment, push model",

@@ -5,19 +5,19 @@ protocol: "custom recipes; Zstandard frames with dictionaries of raw content (RF
 stack: {status: done, how: "custom, built on python-zstandard; see docs/development/fleet.md"}
 
 packing:
-  whole files by hash, and patches for changed ones: {status: done, proof: [tests/fleet/content/test_packing.py]}
+  complete files by hash, and patches for changed files: {status: done, proof: [tests/fleet/content/test_packing.py]}
   large files in chunks, with bounded memory: {status: done, proof: [tests/fleet/content/test_packing.py::test_a_file_larger_than_a_base_is_patched_chunk_by_chunk]}
-  versions share unchanged pieces: {status: done, proof: [tests/fleet/content/test_packing.py::test_versions_share_the_pieces_of_unchanged_files]}
-  a damaged older file comes whole: {status: done, proof: [tests/fleet/content/test_packing.py::test_only_the_corrupt_file_of_the_old_tree_is_downloaded_in_full]}
-  trees that write elsewhere, altered pieces and endless output are refused: {status: done, proof: [tests/fleet/content/test_invalid_content.py]}
-  chunks cut by their content: {status: exempt, why: "content-defined chunking saved 2 % in an experiment; a patch finds moved bytes within 4 MiB of a chunk"}
+  versions share unchanged chunks: {status: done, proof: [tests/fleet/content/test_packing.py::test_versions_share_the_pieces_of_unchanged_files]}
+  a file whose older version is corrupt is downloaded in full: {status: done, proof: [tests/fleet/content/test_packing.py::test_only_the_corrupt_file_of_the_old_tree_is_downloaded_in_full]}
+  trees that write outside their directory, altered chunks and endless output are rejected: {status: done, proof: [tests/fleet/content/test_invalid_content.py]}
+  content-defined chunking: {status: exempt, why: "content-defined chunking saved 2 % in an experiment; a patch finds moved bytes within 4 MiB of a chunk"}
   empty folders, owners, times, and modes other than executable: {status: exempt, why: "no distributed content needs them"}
   a chain of deltas over several versions: {status: todo, why: "if there is no delta for its tree, a gateway fetches every bundle of the full version that contains a file it lacks"}
 
 store:
-  hard links, writable by the owner alone: {status: done, proof: [tests/fleet/content/test_store.py::test_releases_share_files_that_only_the_owner_can_write_with_any_umask]}
-  an interrupted write is mended by the next try: {status: done, proof: [tests/fleet/content/test_store.py::test_crash_at_any_step_is_repaired_by_the_next_attempt]}
+  hard links, writable only by the owner: {status: done, proof: [tests/fleet/content/test_store.py::test_releases_share_files_that_only_the_owner_can_write_with_any_umask]}
+  an interrupted write is repaired by the next attempt: {status: done, proof: [tests/fleet/content/test_store.py::test_crash_at_any_step_is_repaired_by_the_next_attempt]}
   a full disk changes nothing: {status: done, proof: [tests/fleet/content/test_store.py::test_full_real_disk_changes_nothing_and_the_space_estimate_suffices]}
-  what the disk keeps wrongly is noticed: {status: done, proof: [tests/fleet/content/test_store.py::test_corruption_on_a_real_disk_is_detected_despite_the_page_cache]}
-  unused files go: {status: done, proof: [tests/fleet/content/test_store.py::test_collect_removes_unused_files_and_never_retained_ones]}
-  reading past the disk's own cache, and past pages that a process has mapped: {status: todo, why: "only unmapped pages are dropped from the kernel's page cache"}
+  corruption on disk is detected: {status: done, proof: [tests/fleet/content/test_store.py::test_corruption_on_a_real_disk_is_detected_despite_the_page_cache]}
+  unused files are deleted: {status: done, proof: [tests/fleet/content/test_store.py::test_collect_removes_unused_files_and_never_retained_ones]}
+  reads that bypass the disk's internal cache and pages that a process has mapped: {status: todo, why: "only unmapped pages are dropped from the kernel's page cache"}

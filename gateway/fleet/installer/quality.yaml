@@ -5,36 +5,36 @@ protocol: updates on a gateway, see docs/fleet-updates.md
 stack: {status: done, how: "custom steps that share one state record, see docs/development/fleet.md"}
 
 before the switch:
-  bad input is refused by name: {status: done, proof: [tests/fleet/installer/test_rejected_updates.py]}
-  windows and summer time: {status: done, proof: [tests/fleet/installer/test_fleet_schedule.py]}
-  moves to another group: {status: done, proof: ["tests/fleet/installer/test_rejected_updates.py::test_older_rollout_is_rejected_unless_it_belongs_to_a_new_group"]}
-  root follows no link of the gateway's user: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_root_accesses_the_gateways_folders_as_the_gateway_user"]}
+  invalid input is rejected with a specific reason: {status: done, proof: [tests/fleet/installer/test_rejected_updates.py]}
+  update windows and daylight saving time: {status: done, proof: [tests/fleet/installer/test_fleet_schedule.py]}
+  moving to another group: {status: done, proof: ["tests/fleet/installer/test_rejected_updates.py::test_older_rollout_is_rejected_unless_it_belongs_to_a_new_group"]}
+  root does not follow links created by the gateway's user: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_root_accesses_the_gateways_folders_as_the_gateway_user"]}
   members of a real cluster: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_cluster_member_updates_only_while_the_others_are_online"]}
-  a disk without room for the installer's record: {status: todo, why: "nothing is changed, but the reason appears only in the installer's log"}
+  a disk without free space for the installer's record: {status: todo, why: "nothing is changed, but the reason appears only in the installer's log"}
 
 trial:
   healthy, failed or retrying: {status: done, proof: [tests/fleet/installer/test_probation.py, tests/fleet/installer/test_real_gateway.py]}
-  going back after it was kept: {status: done, proof: [tests/fleet/installer/test_probation.py, tests/fleet/installer/test_kinds.py]}
+  rollback after an update was confirmed: {status: done, proof: [tests/fleet/installer/test_probation.py, tests/fleet/installer/test_kinds.py]}
   power cuts and failing writes: {status: done, proof: [tests/fleet/installer/test_power_cuts.py]}
   credentials and files in one step: {status: todo, why: "after a power cut between the two steps, the old files are used with the new secrets until the installer resumes"}
   a breaking change for each kind of component: {status: done, proof: [tests/change/test_by_fleet.py, tests/change/test_verdict.py]}
-  a timeout for a console trial whose start hangs, without systemd: {status: todo, why: "only systemd stops a startup that hangs, so the previous configuration is restored only after a manual restart"}
+  a timeout for a console change pending confirmation whose start hangs, without systemd: {status: todo, why: "only systemd stops a startup that hangs, so the previous configuration is restored only after a manual restart"}
   a wrong AE title, URL path or token of an idle destination: {status: todo, why: "the check only opens a connection to the destination"}
-  a client that is rejected inside its protocol: {status: todo, why: "a changed unit number or user is detected only if the client's connections close without a valid request"}
+  a client that is rejected at the protocol level: {status: todo, why: "a changed unit number or user is detected only if the client's connections close without a valid request"}
   clients of the HTTP service, the console and the storage platform: {status: todo, why: "these listeners do not report their clients"}
   the console after a roll-out of the previous release: {status: exempt, why: "that release does not report the state of its console"}
 
 kinds:
   configurations, maps, releases and drivers: {status: done, proof: [tests/fleet/installer/test_kinds.py, tests/fleet/installer/test_real_gateway.py]}
   firmware on the simulated board: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_firmware"]}
-  firmware of before that the fleet never had: {status: exempt, why: "the previous image cannot be read from a board; the board can still roll back to it during its own probation"}
-  withdrawing an image that waits for a board's restart: {status: todo, why: "a rollback request waits until the board has finished"}
+  previous firmware that was never in the fleet's repository: {status: exempt, why: "the previous image cannot be read from a board; the board can still roll back to it during its own probation"}
+  withdrawing an image that is waiting for a board's restart: {status: todo, why: "a rollback request waits until the board has finished"}
 
 rolling back a change:
-  documents accepted during the trial, after a restart: {status: done, proof: [tests/features/documents/test_rollback.py, tests/system/test_documents_after_changes.py]}
-  documents that a wrong route sent nowhere: {status: done, proof: [tests/features/documents/test_rollback.py]}
+  documents accepted during probation, after a restart: {status: done, proof: [tests/features/documents/test_rollback.py, tests/system/test_documents_after_changes.py]}
+  documents that a wrong route sent to no destination: {status: done, proof: [tests/features/documents/test_rollback.py]}
   a journal move while a document is in flight: {status: done, proof: [tests/change/test_backlog.py]}
-  documents that a removed destination took or refused during the trial: {status: todo, why: "it may be the same receiver, so an operator must decide; the log or the health report lists the documents"}
+  documents that a removed destination accepted or rejected during probation: {status: todo, why: "it may be the same receiver, so an operator must decide; the log or the health report lists the documents"}
   values in a moved journal: {status: todo, why: "values that are queued at the time of the rollback stay in the moved journal; the health report gives its directory"}
-  values that no rule selected during the trial: {status: todo, why: "they were not recorded"}
+  values that no rule selected during probation: {status: todo, why: "they were not recorded"}
   access that the change itself revoked: {status: todo, why: "the rollback restores that access"}

@@ -6,29 +6,29 @@ protocol: "custom; wheels in the PyPA binary distribution format; handlers and m
 stack: {status: done, how: "custom, built on the standard library; see docs/development/appliance.md"}
 
 releases:
-  made from the Debian package, drivers from wheels: {status: done, proof: [tests/fleet/releases/test_building.py]}
-  the package is the first good release and the base of deltas: {status: done, proof: [tests/fleet/releases/test_releases.py]}
-  drivers go along with each release and package: {status: done, proof: [tests/fleet/releases/test_releases.py::test_drivers_are_carried_over_to_a_new_package]}
+  releases are built from the Debian package, drivers from wheels: {status: done, proof: [tests/fleet/releases/test_building.py]}
+  the package is the first good release and the base for deltas: {status: done, proof: [tests/fleet/releases/test_releases.py]}
+  drivers are carried over to each release and package: {status: done, proof: [tests/fleet/releases/test_releases.py::test_drivers_are_carried_over_to_a_new_package]}
   each step can be repeated after a power cut: {status: done, proof: [tests/fleet/releases/test_releases.py::test_each_step_can_be_repeated_after_a_power_cut_at_any_rename]}
-  units and launcher come with a release: {status: exempt, why: "a rollback depends on them, so only the Debian package changes them"}
+  a release includes the units and the launcher: {status: exempt, why: "a rollback depends on them, so only the Debian package changes them"}
   releases for a gateway in a virtual environment: {status: exempt, why: "rejected with a specific error; update such a gateway with pip"}
 
 launcher:
-  altered, added and missing files do not run: {status: done, proof: [tests/fleet/releases/test_launcher.py::test_unsigned_code_does_not_run]}
-  an administrator allows unsigned code for a test: {status: done, proof: [tests/fleet/releases/test_launcher.py, tests/fleet/releases/test_release_commands.py]}
-  return after three starts: {status: done, proof: [tests/fleet/releases/test_launcher.py::test_release_is_rolled_back_after_three_starts_on_probation]}
-  a kept release that is damaged is fetched anew: {status: todo, why: "no code of that release runs, not even the agent; installing the Debian package repairs it"}
-  quick later starts in a container: {status: todo, why: "in a container, hardened units see a different boot id than root does, so every start reads all files"}
+  a release with altered, added or missing files does not run: {status: done, proof: [tests/fleet/releases/test_launcher.py::test_unsigned_code_does_not_run]}
+  an administrator can allow unsigned code for a test: {status: done, proof: [tests/fleet/releases/test_launcher.py, tests/fleet/releases/test_release_commands.py]}
+  rollback after three starts: {status: done, proof: [tests/fleet/releases/test_launcher.py::test_release_is_rolled_back_after_three_starts_on_probation]}
+  a corrupt stored release is downloaded again: {status: todo, why: "no code of that release runs, not even the agent; installing the Debian package repairs it"}
+  fast subsequent starts in a container: {status: todo, why: "in a container, hardened units see a different boot id than root does, so every start reads all files"}
   protection against root: {status: exempt, why: "this requires a sealed image with secure boot"}
 
 formats:
-  a release on trial writes the last good one's log: {status: done, proof: [tests/fleet/releases/test_formats.py]}
-  and logs only operations that it knows: {status: done, proof: [tests/cluster/test_rejections.py::test_release_on_probation_logs_nothing_that_the_previous_one_cannot_read]}
-  members of two releases take each other: {status: done, proof: [tests/fleet/releases/test_formats.py::test_members_accept_each_other_if_they_share_a_protocol_version]}
-  newer operations wait until all members know them: {status: todo, why: "a member checks only its own last good release; once its update is confirmed, it may log operations that a member without the update interprets differently"}
-  members without the table of formats beside newer ones: {status: todo, why: "they ignore the conditions of a transaction, so update all members before programs use the storage platform"}
+  a release on probation writes the log format of the last good release: {status: done, proof: [tests/fleet/releases/test_formats.py]}
+  a release on probation logs only operations that the last good release supports: {status: done, proof: [tests/cluster/test_rejections.py::test_release_on_probation_logs_nothing_that_the_previous_one_cannot_read]}
+  members on two different releases accept each other: {status: done, proof: [tests/fleet/releases/test_formats.py::test_members_accept_each_other_if_they_share_a_protocol_version]}
+  newer operations wait until all members support them: {status: todo, why: "a member checks only its own last good release; once its update is confirmed, it may log operations that a member without the update interprets differently"}
+  members without the format table alongside newer members: {status: todo, why: "they ignore the conditions of a transaction, so update all members before programs use the storage platform"}
   versions of small state files and of the protocol between sites: {status: todo, why: "they are not in the table of formats; fields are only ever added"}
 
 sealed images:
-  RAUC runs the handler, and health decides the mark: {status: done, proof: [docs/development/appliance.md]}
+  RAUC runs the handler, and the health check decides how the slot is marked: {status: done, proof: [docs/development/appliance.md]}
   with a real boot loader, dm-verity and secure boot: {status: todo, why: "the test simulates the boot loader, and uses files as slots"}

@@ -5,20 +5,20 @@ protocol: "a TUF repository as plain files on FAT or exFAT; reports signed with 
 stack: {status: done, how: "custom; see docs/development/fleet.md"}
 
 updates:
-  complete, or against a report: {status: done, proof: [tests/fleet/stick/test_export_import.py]}
-  import by command, and by itself: {status: done, proof: [tests/fleet/stick/test_import_command.py]}
-  a stick that is pulled out changes nothing: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_a_stick_pulled_out_at_any_read_changes_nothing]}
-  subfolders, other capitals, files of Windows and macOS: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_manually_copied_stick_with_renamed_and_extra_files_is_imported]}
+  full export, or incremental export based on a report: {status: done, proof: [tests/fleet/stick/test_export_import.py]}
+  import by command, and automatic import: {status: done, proof: [tests/fleet/stick/test_import_command.py]}
+  unplugging a stick during an import changes nothing: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_a_stick_pulled_out_at_any_read_changes_nothing]}
+  subfolders, different letter case, files created by Windows and macOS: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_manually_copied_stick_with_renamed_and_extra_files_is_imported]}
   FAT: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_a_stick_goes_through_a_real_fat_file_system]}
   ZIP archives: {status: exempt, why: "the gateway reports the archive and advises the user to unpack it"}
 
 reports:
-  signed, and taken only with the known key: {status: done, proof: [tests/fleet/stick/test_reports.py]}
+  reports are signed, and accepted only with the known key: {status: done, proof: [tests/fleet/stick/test_reports.py]}
   a new gateway is admitted by its fingerprint: {status: done, proof: [tests/fleet/stick/test_reports.py::test_a_gateway_that_joined_by_stick_is_admitted_by_its_fingerprint]}
 
 mounting:
-  only sticks with updates, with nosuid, nodev and noexec: {status: done, proof: [tests/fleet/stick/test_mounting.py]}
-  tried with USB hardware, under udev and systemd: {status: todo, why: "the tests mount exFAT from a loop device through FUSE, and systemd only parses the unit"}
-  NTFS and ext4 by themselves: {status: exempt, why: "root would have to parse more untrusted data; mount these file systems manually"}
+  only sticks with updates are mounted, with nosuid, nodev and noexec: {status: done, proof: [tests/fleet/stick/test_mounting.py]}
+  tested with USB hardware, under udev and systemd: {status: todo, why: "the tests mount exFAT from a loop device through FUSE, and systemd only parses the unit"}
+  automatic mounting of NTFS and ext4: {status: exempt, why: "root would have to parse more untrusted data; mount these file systems manually"}
   in `gateway service install`: {status: todo, why: "only the Debian package installs the udev rule; specify the stick's folder instead"}
-  a sign for a person without a screen that the stick may be pulled: {status: todo, why: "not implemented yet; wait for the length of the probation period"}
+  a signal that the stick can be removed, for an operator without a screen: {status: todo, why: "not implemented yet; wait for the length of the probation period"}

@@ -11,10 +11,10 @@ transports:
   unix socket: {status: todo, why: "not implemented yet"}
 
 session:
-  both versions: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_packets.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
-  any bytes give events or a protocol error: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_packets.py, tests/uplink/mqtt/wire/test_mqtt_session_streams.py]}
-  properties and reason codes of 5.0: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_packets.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
-  keep alive and a silent broker: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_session.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
+  both protocol versions: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_packets.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
+  arbitrary bytes produce events or a protocol error: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_packets.py, tests/uplink/mqtt/wire/test_mqtt_session_streams.py]}
+  MQTT 5.0 properties and reason codes: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_packets.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
+  keep alive and an unresponsive broker: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_session.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
   round trips after QoS 0 messages (PINGREQ, PINGRESP): {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_session.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
   resumption: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_resumption.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
   resumption in the uplink: {status: exempt, why: "the uplink uses clean sessions, so that the broker queues no old commands; unacknowledged messages are resent as new messages"}
@@ -28,47 +28,47 @@ publishing:
   window within receive maximum: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_publishing.py, tests/uplink/mqtt/test_uplink_flow.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
   topic alias: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_publishing.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
   retained status, birth and will: {status: done, proof: [tests/system/test_life.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
-  a value leaves the journal only after PUBACK: {status: done, proof: [tests/system/test_delivery.py, tests/uplink/mqtt/test_uplink_flow.py]}
-  message expiry of values: {status: todo, why: "not implemented yet"}
+  a value is removed from the journal only after PUBACK: {status: done, proof: [tests/system/test_delivery.py, tests/uplink/mqtt/test_uplink_flow.py]}
+  message expiry for values: {status: todo, why: "not implemented yet"}
 
 slow lines:
-  ten minutes at 8 and 20 kbit/s and behind a slow proxy, without a drop or a message sent twice: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py, tests/system/test_slow_lines.py]}
-  what a line carries, from acknowledgements: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
-  a line that got slower and longer is used in full: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
-  an alarm is the next message: {status: done, proof: [tests/uplink/mqtt/test_alarms_first.py]}
-  an alarm overtakes what TCP has under way when a line gets slow: {status: exempt, why: "TCP delivers in order; on a second uplink, alarms wait only for the modem (tests/system/test_alarms_on_a_falling_line.py)"}
-  new values before a backlog, the last value behind a limit, a status as seldom as wanted: {status: done, proof: [tests/pipeline/delivery/test_slow_network_field_cases.py]}
-  classes of traffic share by bytes: {status: done, proof: [tests/pipeline/flow/test_byte_shares.py]}
-  rules that send less on a slow line, or wait: {status: done, proof: [tests/pipeline/delivery/test_line_state.py, tests/pipeline/delivery/test_throttling.py]}
-  budgets of a month or a day, as providers count data: {status: done, proof: [tests/pipeline/delivery/test_budget.py, tests/pipeline/delivery/test_budgets.py, tests/system/test_slow_lines.py]}
+  ten minutes at 8 and 20 kbit/s and behind a slow proxy, without a disconnect or a duplicate message: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py, tests/system/test_slow_lines.py]}
+  link bandwidth is estimated from acknowledgements: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
+  a link whose bandwidth drops and whose latency rises is fully used: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
+  an alarm is sent as the next message: {status: done, proof: [tests/uplink/mqtt/test_alarms_first.py]}
+  an alarm overtakes data in flight in TCP when a link slows down: {status: exempt, why: "TCP delivers in order; on a second uplink, alarms wait only for the modem (tests/system/test_alarms_on_a_falling_line.py)"}
+  new values before the backlog, the latest value under a rate limit, a configurable status interval: {status: done, proof: [tests/pipeline/delivery/test_slow_network_field_cases.py]}
+  traffic classes share bandwidth by bytes: {status: done, proof: [tests/pipeline/flow/test_byte_shares.py]}
+  rules that send less or pause on a slow link: {status: done, proof: [tests/pipeline/delivery/test_line_state.py, tests/pipeline/delivery/test_throttling.py]}
+  monthly or daily data budgets, counted as providers count them: {status: done, proof: [tests/pipeline/delivery/test_budget.py, tests/pipeline/delivery/test_budgets.py, tests/system/test_slow_lines.py]}
   compressed payloads: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
 
 cloud brokers:
   aws iot core, azure iot hub, emqx, hivemq as documented: {status: done, proof: [tests/uplink/mqtt/test_presets.py], how: "with scripted brokers, not with the services themselves"}
-  tokens of azure iot hub from a device key, renewed: {status: done, proof: [tests/uplink/mqtt/test_presets.py]}
-  passwords, keys and certificates are read again for each connection: {status: done, proof: [tests/uplink/mqtt/test_presets.py]}
+  azure iot hub tokens, generated from a device key and renewed: {status: done, proof: [tests/uplink/mqtt/test_presets.py]}
+  passwords, keys and certificates are reread for each connection: {status: done, proof: [tests/uplink/mqtt/test_presets.py]}
   commands through azure iot hub: {status: todo, why: "its topics do not name tags"}
-  two gateways with one client id: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
+  two gateways with the same client id: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
 
 faults:
-  broker killed, path cut, nothing lost, duplicates counted: {status: done, proof: [tests/system/test_delivery.py]}
+  "killed broker, broken network path: no loss, duplicates counted": {status: done, proof: [tests/system/test_delivery.py]}
   reconnect with backoff: {status: done, proof: [tests/aio/test_endpoint.py, tests/system/test_outage.py]}
-  a refused or too large message stays on disk and is retried: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/system/test_rejected.py]}
-  a forbidden topic or subscription delays others only while the cause of a hang-up is searched: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/uplink/mqtt/test_hang_ups.py]}
-  allowed topics flow during that search: {status: todo, why: "they pause for about two connections for each forbidden topic"}
+  a rejected or oversized message stays on disk and is retried: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/system/test_rejected.py]}
+  a forbidden topic or subscription delays others only while the cause of a disconnect is being identified: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/uplink/mqtt/test_hang_ups.py]}
+  allowed topics are still published while that cause is being identified: {status: todo, why: "they pause for about two connections for each forbidden topic"}
   a raised packet limit applies without a new connection: {status: exempt, why: "MQTT 5 announces the limit only in CONNACK"}
-  refused documents are retried without a command: {status: todo, why: "they are dead-lettered in their own queue until an operator runs `gateway documents retry`"}
-  refused messages of a removed uplink can be sent through another: {status: done, proof: [tests/pipeline/delivery/test_rejected_transfer.py]}
-  refused messages follow a corrected topic: {status: todo, why: "they keep their topic until an operator runs `gateway uplinks resend --to`"}
-  a record that cannot be written is set aside and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_errors.py]}
-  refused credentials are logged once, and reading continues: {status: done, proof: [tests/system/test_outage.py]}
+  rejected documents are retried automatically: {status: todo, why: "they are dead-lettered in their own queue until an operator runs `gateway documents retry`"}
+  rejected messages of a removed uplink can be sent through another uplink: {status: done, proof: [tests/pipeline/delivery/test_rejected_transfer.py]}
+  rejected messages are resent to a corrected topic: {status: todo, why: "they keep their topic until an operator runs `gateway uplinks resend --to`"}
+  a record that cannot be encoded is skipped and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_errors.py]}
+  rejected credentials are logged once, and reading continues: {status: done, proof: [tests/system/test_outage.py]}
   acknowledgements that are late, in bursts or missing: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
-  a broker that drops messages above a rate: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
-  lines with 8 kbit/s and more, and seconds of latency: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
+  a broker that drops messages above a rate limit: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
+  links with 8 kbit/s or more, and seconds of latency: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
   a broker that closes the connection because of one message: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
-  a quota that is used up, no retained messages, no qos 1: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
+  an exhausted quota, no retained messages, no qos 1: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
 
 commands:
-  retained ones are refused: {status: done, proof: [tests/system/test_commands_end_to_end.py]}
-  a limited number of answers waits for the broker: {status: done, proof: [tests/uplink/mqtt/test_uplink_rejections.py]}
-  response topic and correlation data of 5.0: {status: todo, why: "responses go to the rule's `reply` topic"}
+  retained commands are rejected: {status: done, proof: [tests/system/test_commands_end_to_end.py]}
+  a limited number of responses is queued for the broker: {status: done, proof: [tests/uplink/mqtt/test_uplink_rejections.py]}
+  MQTT 5.0 response topic and correlation data: {status: todo, why: "responses go to the rule's `reply` topic"}
