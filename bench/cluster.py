@@ -53,7 +53,7 @@ GOALS: Final[dict[tuple[str, int], tuple[float, float]]] = {
 Put = Callable[[bytes, bytes], Awaitable[object]]
 
 
-class Window(msgspec.Struct, frozen=True):
+class Measurement(msgspec.Struct, frozen=True):
     """The results of one measurement of one cluster."""
 
     rate: float
@@ -190,7 +190,7 @@ def _as_async(close: Callable[[], None]) -> Callable[[], Awaitable[None]]:
     return end
 
 
-async def measure(side: ClusterUnderTest, clients: int, seconds: float) -> Window:
+async def measure(side: ClusterUnderTest, clients: int, seconds: float) -> Measurement:
     """Measure a cluster while `clients` clients write back to back for `seconds`."""
     connections = [await side.connect() for _ in range(clients)]
     latencies: list[float] = []
@@ -214,7 +214,7 @@ async def measure(side: ClusterUnderTest, clients: int, seconds: float) -> Windo
         await end()
     latencies.sort()
     p50_ms, p99_ms = latencies[len(latencies) // 2] * 1e3, latencies[len(latencies) * 99 // 100] * 1e3
-    return Window(len(latencies) / seconds, p50_ms, p99_ms, used_s / done * 1e6)
+    return Measurement(len(latencies) / seconds, p50_ms, p99_ms, used_s / done * 1e6)
 
 
 def sync_rate(folder: Path, seconds: float = 1.0) -> float:
@@ -257,14 +257,14 @@ def start_clusters(folder: Path, algorithms: tuple[str, ...], stack: ExitStack) 
 
 def compare(
     folder: Path, *, algorithms: tuple[str, ...], runs: int, seconds: float, counts: tuple[int, ...]
-) -> dict[str, list[Window]]:
+) -> dict[str, list[Measurement]]:
     """Measure all clusters. Return the results keyed by "name clients", plus the sync rate under "disk"."""
-    windows: dict[str, list[Window]] = {}
+    windows: dict[str, list[Measurement]] = {}
     with ExitStack() as stack:
         sides = start_clusters(folder, algorithms, stack)
         for number in range(runs):
             for clients in counts:
-                windows.setdefault("disk", []).append(Window(sync_rate(folder), 0, 0))
+                windows.setdefault("disk", []).append(Measurement(sync_rate(folder), 0, 0))
                 for side in sides if number % 2 == 0 else sides[::-1]:
                     side.signal(signal.SIGCONT)
                     time.sleep(SETTLE_S)
@@ -353,7 +353,7 @@ def outages(folder: Path, algorithm: str, kills: int) -> list[float]:
     return durations
 
 
-def table(windows: dict[str, list[Window]], counts: tuple[int, ...], names: tuple[str, ...]) -> str:
+def table(windows: dict[str, list[Measurement]], counts: tuple[int, ...], names: tuple[str, ...]) -> str:
     """Format the median results, and their ratios to those of the first cluster in `names`."""
 
     def median(name: str, field: str) -> float:

@@ -161,7 +161,7 @@ def _wait(is_done: Callable[[], bool]) -> None:
     ends_s = time.monotonic() + WITHIN_S
     while not is_done():
         if time.monotonic() > ends_s:
-            raise RigError("the mirror did not finish in time")
+            raise RigError(f"the etcd mirror did not catch up within {WITHIN_S:g} s")
         time.sleep(0.5)
 
 

@@ -174,7 +174,7 @@ def _compile_modules() -> None:
             raise RigError(f"the modules of {package} do not compile")
 
 
-def build(folder: Path) -> Programs:
+def compile_programs(folder: Path) -> Programs:
     """Compile the C programs into `folder`, and byte-compile the gateway's modules in place."""
     _compile_modules()
     compiler = shutil.which("cc") or shutil.which("gcc") or shutil.which("clang")

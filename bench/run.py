@@ -55,7 +55,7 @@ from bench import (
 from bench.features import features
 from bench.formula import Mode
 from bench.report import NEURON, Goal, evaluate_goals, table
-from bench.rig import ROOT, Programs, RigError, build
+from bench.rig import ROOT, Programs, RigError, compile_programs
 from bench.rows import Figures, Plan, ceiling, floor, gateway, measure, naive, raw
 from bench.sites import SiteSpec, Topics
 from bench.telegraf import telegraf
@@ -181,7 +181,7 @@ def main() -> int:
     measured: dict[str, Figures] = {}
     failed: dict[str, str] = {}
     try:
-        programs = build(folder)
+        programs = compile_programs(folder)
         all_rows = rows(programs, folder, plan)
         unknown = set(options.only or ()) - set(all_rows)
         if unknown:

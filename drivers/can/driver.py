@@ -359,7 +359,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         self._lost.on_deadline(now_ns)
         if self._held.is_due(now_ns):
             if self._sink.is_blocked():
-                self._held.look_later(now_ns)
+                self._held.schedule_storage_check(now_ns)
             else:
                 for batch in self._held.take():
                     self._sink.put(batch)

@@ -175,7 +175,7 @@ class Dnp3Driver:
         """Return the depths of the driver's bounded queues."""
         waiting = sum(remote.waiting for remote in self._remotes.values())
         return (
-            self._writer.level(),
+            self._writer.queue_level(),
             TASKS.at(waiting, TASKS_MAX * len(self._remotes)),
             *self._executor.levels(),
             *self.endpoint.levels(),

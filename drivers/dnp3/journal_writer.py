@@ -81,7 +81,7 @@ class JournalWriter:
         """The time of the next check whether storage accepts values again."""
         return self._held.deadline_ns
 
-    def level(self) -> Level:
+    def queue_level(self) -> Level:
         """Return the depth of the queue of buffered responses."""
         return HELD.at(len(self._held), HELD_MAX, self._held.dropped)
 
@@ -104,7 +104,7 @@ class JournalWriter:
                 or held.received.number != event.number
             )
         )
-        self._held.tell_behind(event.waited_ns)
+        self._held.log_journal_lagging(event.waited_ns)
         self._pause(now_ns)
 
     def on_connect(self, now_ns: int) -> None:
@@ -127,7 +127,7 @@ class JournalWriter:
             and now_ns - since_ns < PAUSE_TIMEOUT_NS
         )
         if self._sink.is_blocked() or is_behind:
-            self._held.look_later(now_ns)
+            self._held.schedule_storage_check(now_ns)
             return
         for held in self._held.take():
             self._put(held.remote, [held.received], now_ns)
@@ -183,7 +183,7 @@ class JournalWriter:
         self._wake()
 
     def _pause(self, now_ns: int) -> None:
-        self._held.look_later(now_ns)
+        self._held.schedule_storage_check(now_ns)
         if self._paused_ns is None:
             self._paused_ns = now_ns
             for remote in self._remotes:
@@ -191,4 +191,4 @@ class JournalWriter:
 
     def _report_caught_up(self) -> None:
         if self._paused_ns is None and not self._has_pending_confirmations():
-            self._held.tell_followed()
+            self._held.log_journal_caught_up()

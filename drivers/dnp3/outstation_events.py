@@ -85,7 +85,7 @@ class OutstationEvents:
         """Yield the value and freeze time of each counter that was frozen before a restart."""
         assert self.event_log is not None  # set before the server runs
         for served in counters:
-            frozen = self.event_log.frozen(served.point.name) if served.is_tally else None
+            frozen = self.event_log.last_frozen_value(served.point.name) if served.is_tally else None
             if frozen is not None:
                 yield _row(served, frozen), frozen.at_ns
 

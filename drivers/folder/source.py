@@ -132,7 +132,7 @@ class FolderSource:
     # Methods that run in the worker thread
 
     def _scan(self) -> tuple[list[Path], list[_File]]:
-        return self._left_over(), self._complete()
+        return self._left_over(), self._settled_files()
 
     def _left_over(self) -> list[Path]:
         """Return the claimed files that a crash or a full disk left behind."""
@@ -143,7 +143,7 @@ class FolderSource:
             else []
         )
 
-    def _complete(self) -> list[_File]:
+    def _settled_files(self) -> list[_File]:
         """Return the files that have been unchanged for the settling time, oldest first."""
         now_ns = time.monotonic_ns()
         seen: dict[str, tuple[_File, int]] = {}

@@ -56,7 +56,7 @@ def validate_header(line: int, data: bytes) -> tuple[Header, list[Finding]]:
         ]
     # MSH-1 is the separator itself.
     fields = [delimiters.field, *start.split(delimiters.field)]
-    character_set = _part(fields, 18, delimiters.repetition).strip()
+    character_set = _first_part_of_field(fields, 18, delimiters.repetition).strip()
     codec = codec_by_name(character_set) or "latin-1"
     type_, trigger = _components(fields, 9, delimiters)[:2]
     header = Header(
@@ -131,7 +131,7 @@ def _at(fields: Sequence[str], number: int) -> str:
     return fields[number].strip() if number < len(fields) else ""
 
 
-def _part(fields: Sequence[str], number: int, delimiter: str) -> str:
+def _first_part_of_field(fields: Sequence[str], number: int, delimiter: str) -> str:
     return _at(fields, number).split(delimiter)[0]
 
 

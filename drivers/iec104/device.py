@@ -106,7 +106,7 @@ class Device:
         return len(self._inquiries)
 
     @property
-    def delivers(self) -> bool:
+    def is_delivering(self) -> bool:
         """Whether the station is delivering: values have arrived, or it is not interrogated at start."""
         return self._has_delivered or not self._poll_settings.at_start
 

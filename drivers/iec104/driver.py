@@ -165,7 +165,7 @@ class Iec104Driver:
 
     def _delivers(self) -> bool:
         stations = self.stations.values()
-        return self._is_flowing and (not stations or any(station.delivers for station in stations))
+        return self._is_flowing and (not stations or any(station.is_delivering for station in stations))
 
     def counts(self, now_ns: int) -> WireCounts:  # noqa: ARG002 - frames are sent on demand
         """Return the traffic counters summed over all connections. Each I frame sent counts as a request."""

@@ -186,7 +186,7 @@ class Intake:
         column_by_address = self._columns[asdu.type_id]
         columns = list(map(column_by_address.get, asdu.addresses))
         if asdu.cause == Why.PERIODIC:
-            self.periodic.record_periodic(columns, monotonic_ns)
+            self.periodic.measure_period(columns, monotonic_ns)
         elif self.periodic.periods_ns:
             self.periodic.record_other(columns, monotonic_ns)
         read = FAMILY_OF[asdu.type_id].read(asdu.columns)

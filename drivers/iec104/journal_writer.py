@@ -61,13 +61,13 @@ class JournalWriter:
     def start(self, connection: Connection) -> None:
         """Start data transfer on `connection` as soon as the previous connection's frames are committed."""
         if not self._is_ready():
-            self._held.look_later(self._clock.monotonic_ns())
+            self._held.schedule_storage_check(self._clock.monotonic_ns())
         elif connection.session.state is State.STOPPED:
             connection.session.start()
 
     def on_transfer_start(self) -> None:
         """Record that data transfer has started."""
-        self._held.tell_followed()
+        self._held.log_journal_caught_up()
 
     def submit(self, connection: Connection, received: list[Received], now_ns: int) -> None:
         """Write or buffer the received frames, in order."""
@@ -88,10 +88,10 @@ class JournalWriter:
         The station then buffers further events.
         """
         if connection.session.state is State.STARTED:
-            self._held.tell_behind(event.waited_ns)
+            self._held.log_journal_lagging(event.waited_ns)
             connection.session.stop()
             connection.endpoint.wake()
-            self._held.look_later(self._clock.monotonic_ns())
+            self._held.schedule_storage_check(self._clock.monotonic_ns())
 
     def lost(self, connection: Connection) -> None:
         """Handle the loss of the active connection.
@@ -126,7 +126,7 @@ class JournalWriter:
         if not self._held.is_due(now_ns) or connection is None:
             return
         if not self._is_ready():
-            self._held.look_later(now_ns)
+            self._held.schedule_storage_check(now_ns)
             return
         self.put_accepted(now_ns)  # these frames arrived first
         if buffered := self._held.take():
@@ -135,7 +135,7 @@ class JournalWriter:
             connection.session.start()
             connection.endpoint.wake()
         elif connection.session.state is not State.STARTED:
-            self._held.look_later(now_ns)
+            self._held.schedule_storage_check(now_ns)
 
     def _is_ready(self) -> bool:
         """Return whether storage accepts values and the previous connection's frames are committed."""

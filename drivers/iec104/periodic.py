@@ -27,7 +27,7 @@ class PeriodicPoints:
         # time of each point's last transmission with another cause
         self._received_ns: Final[dict[int | None, int]] = {}
 
-    def record_periodic(self, columns: Sequence[int | None], now_ns: int) -> None:
+    def measure_period(self, columns: Sequence[int | None], now_ns: int) -> None:
         """Record the points of one periodic ASDU. None stands for an object without a tag."""
         first = next((column for column in columns if column is not None), None)
         period_ns = now_ns - self._periodic_ns.get(first, now_ns)

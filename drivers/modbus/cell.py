@@ -26,7 +26,7 @@ class Check(NamedTuple):
     quality: Quality
 
 
-class Cell:
+class FieldCode:
     """The generated code for one field: preparatory statements, the value expression and validity checks."""
 
     def __init__(self, column: int, field: Field, raw: str, *, is_reversed: bool, power: str = "") -> None:
@@ -177,7 +177,7 @@ class Cell:
                 self._check(f"{self.value} {bad} {limit!r}", f"{self.value} {good} {limit!r}", quality)
 
 
-def combined_check_source(cells: list[Cell], result: str) -> list[str]:
+def combined_check_source(cells: list[FieldCode], result: str) -> list[str]:
     """Return source lines that test all cells in one condition and fall back to individual checks."""
     lines = [line for cell in cells for line in cell.prepare]
     conditions = [check.good for cell in cells for check in cell.checks if check.good]
@@ -194,7 +194,7 @@ def combined_check_source(cells: list[Cell], result: str) -> list[str]:
     ]
 
 
-def per_value_check_source(cells: list[Cell]) -> list[str]:
+def per_value_check_source(cells: list[FieldCode]) -> list[str]:
     """Return source lines that compute a separate quality for each value."""
     lines: list[str] = []
     values: list[str] = []

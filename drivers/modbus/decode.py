@@ -12,7 +12,7 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from drivers.modbus.cell import Cell, combined_check_source, per_value_check_source, tuple_text
+from drivers.modbus.cell import FieldCode, combined_check_source, per_value_check_source, tuple_text
 from drivers.modbus.field import SHAPES, DataType, Endian, Field, Half
 from drivers.modbus.scale import ScalePower
 from drivers.modbus.wire.pdu import Table, unpack_bits
@@ -199,7 +199,7 @@ class _RegisterBlock:
         for number, reader in enumerate(self._readers):
             names[f"unpack{number}"] = reader.finish(self._size).unpack
         cells = [
-            Cell(
+            FieldCode(
                 column,
                 field,
                 self._raw[column],
@@ -218,7 +218,7 @@ class _RegisterBlock:
             body += combined_check_source(cells, tuple_text([cell.value for cell in cells]))
         return _make(body, self._size, names)
 
-    def _single_struct_body(self, cells: list[Cell]) -> list[str]:
+    def _single_struct_body(self, cells: list[FieldCode]) -> list[str]:
         """Return the decoder body for the case where one struct yields all values in order."""
         source = "swapped" if self._readers[0].view.is_swapped else "data"
         read = f"values = unpack0({source})"

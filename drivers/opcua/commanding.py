@@ -31,13 +31,13 @@ The audit file has the full reason.
 """
 
 
-def is_garbled(value: object) -> bool:
+def has_invalid_utf8(value: object) -> bool:
     """Return whether a value contains a String that was not valid UTF-8.
 
     The decoder replaces invalid bytes.
     """
     if isinstance(value, list):
-        return any(map(is_garbled, value))
+        return any(map(has_invalid_utf8, value))
     return isinstance(value, str) and "\N{REPLACEMENT CHARACTER}" in value
 
 

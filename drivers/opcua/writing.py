@@ -8,7 +8,7 @@ from typing import Any, Final, TypeAlias
 
 from drivers.opcua import structures
 from drivers.opcua.browsing import check_count
-from drivers.opcua.commanding import host_of, is_garbled, issuer_of, status_of_result
+from drivers.opcua.commanding import has_invalid_utf8, host_of, issuer_of, status_of_result
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.nodes.node import AttributeId, NodeClass, attribute
 from drivers.opcua.nodes.served_points import ServedPoint
@@ -128,7 +128,7 @@ class WriteService(ServiceSet):
         variant = written.value
         if variant is None or variant.type is not node.point.type or isinstance(variant.value, list | tuple):
             return StatusCode.BadTypeMismatch
-        return StatusCode.BadTypeMismatch if is_garbled(variant.value) else node.point
+        return StatusCode.BadTypeMismatch if has_invalid_utf8(variant.value) else node.point
 
     async def _command(
         self, session: Session, writes: Sequence[tuple[int, ServedPoint, Any]], results: list[int]

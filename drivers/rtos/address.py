@@ -67,7 +67,7 @@ class Address(NamedTuple):
         return FIGURES.get(self.kind, {}).get(self.figure, _INT)
 
     @property
-    def is_leased(self) -> bool:
+    def reverts_after_lease(self) -> bool:
         """Whether the board automatically reverts a write to this address when its lease ends."""
         return (self.kind, self.figure) in LEASED
 
@@ -84,7 +84,7 @@ class Address(NamedTuple):
     @property
     def is_writable(self) -> bool:
         """Whether a tag at this address may have `write`. The firmware can still reject the write."""
-        return self.kind == "point" or self.is_leased or self.is_start or self.is_image
+        return self.kind == "point" or self.reverts_after_lease or self.is_start or self.is_image
 
     def __str__(self) -> str:
         return f"{self.kind}:{'.'.join(filter(None, (self.name, self.figure)))}"

@@ -189,7 +189,7 @@ class RtosTag(Tag):
             yield Problem(
                 ("write", "verify"), f"verify for {self.at}", "none: starting a job has no value to read back"
             )
-        if "lease_ns" in self.model_fields_set and not (self.at.is_leased and self.write):
+        if "lease_ns" in self.model_fields_set and not (self.at.reverts_after_lease and self.write):
             yield Problem(
                 ("lease",),
                 f"lease for {self.at}",

@@ -92,7 +92,7 @@ class SmpSession:
         self._retry_at_ns: int | None = None  # when to retry after a busy response
         self._lines: deque[bytes] = deque()
         self._next_line_ns = 0
-        self._rest_until_ns = 0
+        self._paused_until_ns = 0
 
     @property
     def corrupt(self) -> int:
@@ -133,7 +133,7 @@ class SmpSession:
                 request, response, now_ns
             ):
                 self._end_current()
-                self._rest_until_ns = now_ns + request.rest_ns
+                self._paused_until_ns = now_ns + request.rest_ns
                 finished.append(request)
         return finished
 
@@ -142,7 +142,7 @@ class SmpSession:
 
         On a serial port, this is one line at a time at the speed of the wire.
         """
-        if self._current is None and self._queue and now_ns >= self._rest_until_ns:
+        if self._current is None and self._queue and now_ns >= self._paused_until_ns:
             self._start_next(now_ns)
         if self._reader is None:
             sent, self._lines = list(self._lines), deque()
@@ -174,7 +174,7 @@ class SmpSession:
             self._deadline_ns,
             self._retry_at_ns,
             self._next_line_ns if self._lines else None,
-            self._rest_end_ns(),
+            self._pause_deadline_ns(),
         )
         return min([at_ns for at_ns in times if at_ns is not None], default=None)
 
@@ -211,12 +211,14 @@ class SmpSession:
         self._end_current()
         return [request, *failed]
 
-    def _rest_end_ns(self) -> int | None:
-        return self._rest_until_ns if self._rest_until_ns and self._queue and self._current is None else None
+    def _pause_deadline_ns(self) -> int | None:
+        return (
+            self._paused_until_ns if self._paused_until_ns and self._queue and self._current is None else None
+        )
 
     def _start_next(self, now_ns: int) -> None:
         request = self._current = self._queue.popleft()
-        self._rest_until_ns = 0
+        self._paused_until_ns = 0
         self._number = (self._number + 1) % 256
         self._attempts = 0
         self.requests += 1

@@ -42,7 +42,7 @@ completion on `/v1`.
 def check_response(result: object) -> Response:
     """Return the result of a handler. Raises `TypeError` if it is not a response."""
     if not isinstance(result, Response):
-        raise TypeError(f"the route returned {type(result).__name__}, expected an Answer")
+        raise TypeError(f"the route returned {type(result).__name__}, expected a Response")
     return result
 
 

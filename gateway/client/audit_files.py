@@ -49,8 +49,8 @@ def _lines(paths: Sequence[Path]) -> Iterator[tuple[str, bytes]]:
             raise GatewayError(f"{path}: belongs to another user: try sudo") from error
 
 
-class _Timed(msgspec.Struct):
+class _RecordTimestamp(msgspec.Struct):
     time: str
 
 
-_decode: Final = msgspec.json.Decoder(_Timed).decode
+_decode: Final = msgspec.json.Decoder(_RecordTimestamp).decode

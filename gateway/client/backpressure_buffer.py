@@ -46,7 +46,7 @@ class HeldBack(Generic[T]):
 
     def add(self, found: Iterable[T], now_ns: int) -> bool:
         """Buffer the items. Return False if any were dropped."""
-        self.look_later(now_ns)
+        self.schedule_storage_check(now_ns)
         dropped = self.dropped
         for item in found:
             if len(self._items) < self._capacity:
@@ -55,7 +55,7 @@ class HeldBack(Generic[T]):
                 self.dropped += 1
         return self.dropped == dropped
 
-    def look_later(self, now_ns: int) -> None:
+    def schedule_storage_check(self, now_ns: int) -> None:
         """Schedule the next storage check, because storage is blocked or has not yet committed."""
         if self.deadline_ns is None:
             self.deadline_ns = now_ns + STORAGE_CHECK_NS
@@ -77,14 +77,14 @@ class HeldBack(Generic[T]):
         self._items.clear()
         return items
 
-    def tell_behind(self, waited_ns: int) -> None:
+    def log_journal_lagging(self, waited_ns: int) -> None:
         """Log once that the journal has not committed received data in time."""
         if not self.is_behind:
             self.is_behind = True
             facts = {"link": self._link, "waited_s": round(waited_ns / 1e9, 1)}
             _log.error("the journal is lagging: devices keep their events until it catches up", extra=facts)
 
-    def tell_followed(self) -> None:
+    def log_journal_caught_up(self) -> None:
         """Log that the journal has caught up, if it was lagging."""
         if self.is_behind:
             self.is_behind = False

@@ -47,7 +47,7 @@ class Fullness:
 
     def observe(self, load: ListenerLoad, now_ns: int) -> None:
         """Record a sample."""
-        for table in _tables(load):
+        for table in _table_loads(load):
             if table.turned_away > self._turned_away.get(table.name, 0):
                 self._full_until_ns[table.name] = now_ns + TURNED_AWAY_NS
             self._turned_away[table.name] = table.turned_away
@@ -56,12 +56,12 @@ class Fullness:
         """Return a description of what is full in the last sample, or an empty string if nothing is."""
         findings = (
             _describe(table, has_turned_away=now_ns < self._full_until_ns.get(table.name, 0))
-            for table in _tables(load)
+            for table in _table_loads(load)
         )
         return "; ".join(filter(None, findings))
 
 
-def _tables(load: ListenerLoad) -> tuple[TableLoad, ...]:
+def _table_loads(load: ListenerLoad) -> tuple[TableLoad, ...]:
     listener = TableLoad(
         name="listener",
         unit="connections",

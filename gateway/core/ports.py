@@ -195,7 +195,7 @@ class ServerEventLog(Protocol):
         """Store events that are not values of tags, until the server's clients have them."""
         ...
 
-    def frozen(self, point: str) -> FrozenCounter | None:
+    def last_frozen_value(self, point: str) -> FrozenCounter | None:
         """Return the last frozen value of a resettable counter (device/tag), or None if it was
         never frozen.
         """

@@ -109,7 +109,9 @@ class Log:
             raise StorageError(str(self.writer.failure))
         for position, stream, _, body in records:
             if segment is None or kind >= VOID or position < end or (stream and position == end):
-                raise InvariantError(f"{self._directory}: record {position} of type {kind} after {end}")
+                raise InvariantError(
+                    f"{self._directory}: cannot append record {position} of type {kind} after {end}"
+                )
             if len(body) > BODY_BYTES_MAX:
                 raise LocalProtocolError(
                     f"{self._directory}: record of {len(body)} bytes exceeds the limit of {BODY_BYTES_MAX}"

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from bench.formula import WRITABLE_AT, Mode, registers_of
-from bench.rig import Plant, Programs, build, plant
+from bench.rig import Plant, Programs, compile_programs, plant
 from tests.timeouts import scaled_timeout
 
 
@@ -22,7 +22,7 @@ from tests.timeouts import scaled_timeout
 def programs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Programs:
     if request.param == "python":
         return Programs(plant=(sys.executable, "-m", "bench.plant"), hammer=None)
-    built = build(tmp_path_factory.mktemp("plant"))
+    built = compile_programs(tmp_path_factory.mktemp("plant"))
     if not built.is_compiled:
         pytest.skip("no C compiler")
     return built

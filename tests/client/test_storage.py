@@ -71,9 +71,9 @@ def test_events_are_buffered_in_order_while_storage_is_blocked(caplog: pytest.Lo
     assert buffer.take() == [1, 3]
     assert not buffer.must_wait()
     for _ in range(2):
-        buffer.tell_behind(3 * S)
+        buffer.log_journal_lagging(3 * S)
     for _ in range(2):
-        buffer.tell_followed()
+        buffer.log_journal_caught_up()
     assert [record.message for record in caplog.records] == [
         "the journal is lagging: devices keep their events until it catches up",
         "the journal has caught up",

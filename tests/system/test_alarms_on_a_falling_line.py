@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from bench.formula import Mode
-from bench.rig import build, plant
+from bench.rig import compile_programs, plant
 from tests.peers import in_ci, mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.packet_line import FAR, NEAR, PacketLine, enter_network_namespace, running
@@ -120,8 +120,8 @@ def test_alarms_on_dedicated_connection_only_wait_for_the_modem(tmp_path: Path, 
     with (
         mosquitto(tmp_path, f"max_inflight_messages 0\nlistener {PORT} {NEAR}") as broker,
         closing(PahoListener(broker.port, "alarm/#", clean=True)) as listener,
-        plant(build(tmp_path), tmp_path, mode=Mode.ALL, units=DEVICES + 1, registers=REGISTERS, ports=1,
-              logs_reads=False) as load,
+        plant(compile_programs(tmp_path), tmp_path, mode=Mode.ALL, units=DEVICES + 1, registers=REGISTERS,
+              ports=1, logs_reads=False) as load,
     ):  # fmt: skip
         gateway = Gateway(tmp_path / "gateway", site(load.ports[0]))
         try:

@@ -69,7 +69,7 @@ class Attempts:
         It doubles after each timeout, because the network link may be slow.
         """
         self._is_transfer = False
-        return self._limited(first_s * 2**self._timeout_count, self._work_s)
+        return self._capped_timeout_s(first_s * 2**self._timeout_count, self._work_s)
 
     def transfer_s(self) -> float:
         """Return the timeout for a large message, whose progress gRPC does not report.
@@ -85,7 +85,7 @@ class Attempts:
         """Whether a frozen gateway would be detected too late to try another."""
         return len(self._gateways) > 1 and self._within_s < KEEPALIVE_S
 
-    def _limited(self, wait_s: float, work_s: float = 0.0) -> float:
+    def _capped_timeout_s(self, wait_s: float, work_s: float = 0.0) -> float:
         if len(self._gateways) > 1:  # leave time for another gateway
             wait_s = min(wait_s, self._within_s / 2)
         return min(wait_s + work_s, self.left_s)
@@ -95,8 +95,10 @@ class Attempts:
         while True:
             self._gateway = gateway = self._gateways.current
             try:
-                await gateway.connect(self._limited(CONNECT_S))
-                self._metadata = await self._gateways.tokens.metadata(gateway, self._limited(CONNECT_S))
+                await gateway.connect(self._capped_timeout_s(CONNECT_S))
+                self._metadata = await self._gateways.tokens.metadata(
+                    gateway, self._capped_timeout_s(CONNECT_S)
+                )
             except EdgeGatewayError as error:
                 await self.failed(error, was_sent=False)
                 continue

@@ -60,7 +60,7 @@ class ValueType:
         self._children: Final = children
         self._keys: Mapping[str, Child] | None = None
         self._names: Final[dict[str, frozenset[str]]] = {}
-        self._steps: Final[dict[str, tuple[Step, ...]]] = {}
+        self._steps: Final[dict[str, tuple[JsonKey, ...]]] = {}
 
     def __repr__(self) -> str:
         return f"ValueType({self.path})"
@@ -72,7 +72,7 @@ class ValueType:
             self._keys = self._children()
         return self._keys
 
-    def step(self, name: str) -> tuple[Step, ...]:
+    def step(self, name: str) -> tuple[JsonKey, ...]:
         """Return the JSON keys of a child element, such as valueQuantity for `value`.
 
         Empty if there is no such element.
@@ -80,7 +80,7 @@ class ValueType:
         steps = self._steps.get(name)
         if steps is None:
             steps = tuple(
-                Step(key, f"_{key}", child.type) for key, child in self.keys.items() if child.name == name
+                JsonKey(key, f"_{key}", child.type) for key, child in self.keys.items() if child.name == name
             )
             self._steps[name] = steps
         return steps
@@ -103,7 +103,7 @@ class Child(NamedTuple):
     is_attribute: bool = False  # whether it is an attribute in XML
 
 
-class Step(NamedTuple):
+class JsonKey(NamedTuple):
     """One JSON key of an element, with its type."""
 
     key: str  # such as valueQuantity

@@ -40,7 +40,7 @@ from drivers.fhir.studies import (
     study_uid,
     subject_at_server,
 )
-from drivers.fhir.updates.completion import complete, needs_completion
+from drivers.fhir.updates.completion import complete, has_update_instructions
 from drivers.fhir.updates.server_state import UpdateRejectedError
 from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.http.async_client import NoResponseError
@@ -121,7 +121,7 @@ class ResourceDelivery:
 
     async def _deliver(self, type_: str, item: Item) -> str | None:
         if type_ == "Bundle" and item.resource.get("type") in ("transaction", "batch"):
-            if needs_completion(item.resource):
+            if has_update_instructions(item.resource):
                 return await self._send_updates(item)
             return await self._send_bundle(item)
         if self._replaces:

@@ -10,7 +10,7 @@ from urllib.parse import unquote
 from drivers.fhir.definitions.resource import UnreadableResourceError
 from drivers.fhir.rest.delivery import read_resource
 from drivers.fhir.rest.resources import token_query
-from drivers.fhir.updates.completion import needs_completion
+from drivers.fhir.updates.completion import has_update_instructions
 from drivers.fhir.updates.instructions import RELATION, Entry, update_instructions
 from drivers.fhir.updates.visits import condition_of
 
@@ -33,7 +33,7 @@ def targets_of(data: bytes) -> Targets:
         bundle, _ = read_resource(data)
     except UnreadableResourceError:  # the delivery reports it
         return Targets()
-    if not needs_completion(bundle):
+    if not has_update_instructions(bundle):
         return Targets()
     addresses = {unquote(address) for entry in bundle["entry"] for address in _addresses(entry)}
     patients = {address for address in addresses if address.startswith(("Patient?", "Patient/"))}

@@ -36,7 +36,7 @@ from drivers.fhir.studies import (
     subject_of,
 )
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
-from drivers.fhir.updates.completion import needs_completion
+from drivers.fhir.updates.completion import has_update_instructions
 from drivers.fhir.updates.server_state import UpdateRejectedError
 from gateway.aio.clock import SystemClock
 from gateway.aio.detached_worker import DetachedWorker
@@ -96,7 +96,7 @@ class LocalStoreDestination:
     def _store_document(self, data: bytes, origin: str) -> str | None:
         try:
             resource = read_json(data)
-            if not needs_completion(resource):
+            if not has_update_instructions(resource):
                 return self._store_entries(resource, origin)
             store = self._open_store()
             with store.transaction():

@@ -41,7 +41,7 @@ class Completed(NamedTuple):
     removed_labels: dict[str, list[Resource]]  # security labels, by `Type/id`
 
 
-def needs_completion(bundle: Mapping[str, Any]) -> bool:
+def has_update_instructions(bundle: Mapping[str, Any]) -> bool:
     """Return whether this is a transaction with update instructions. Other Bundles are sent as they are."""
     entries = bundle.get("entry")
     return (

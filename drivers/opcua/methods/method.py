@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import msgspec
 
 from drivers.opcua import structures
-from drivers.opcua.commanding import is_garbled
+from drivers.opcua.commanding import has_invalid_utf8
 from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, LocalizedText, NodeId, Variant
@@ -28,7 +28,7 @@ class Argument(msgspec.Struct, frozen=True, kw_only=True):
 
     def accepts(self, variant: Variant | None) -> bool:
         """Return whether a value has this argument's type and rank."""
-        if variant is None or variant.type is BuiltInType.NULL or is_garbled(variant.value):
+        if variant is None or variant.type is BuiltInType.NULL or has_invalid_utf8(variant.value):
             return False
         is_array = isinstance(variant.value, list) and variant.dimensions is None
         if is_array != (self.rank == ARRAY) or variant.dimensions is not None:

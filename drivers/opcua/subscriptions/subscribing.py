@@ -107,12 +107,12 @@ class SubscriptionServices:
         }
         return {kind: partial(self._serve, service) for kind, service in handlers.items()}
 
-    def bind(self, look: SnapshotGetter) -> None:
+    def bind(self, get_snapshot: SnapshotGetter) -> None:
         """Switch to a new snapshot lookup after a reload.
 
         Items continue to monitor the tags that still exist.
         """
-        self._sources.bind(look)
+        self._sources.bind(get_snapshot)
         self.subscriptions.follow_points(self._sources)
 
     def handles(self, session: Session, id: int) -> list[tuple[int, int]]:  # noqa: A002 - standard's name

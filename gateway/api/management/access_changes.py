@@ -29,7 +29,7 @@ class AccessChanges:
         them.
         """
         if caller.role is not Role.ADMINISTRATOR and (after := self._read(changes)).exposures:
-            _reject_exposures(self._read({}), after)
+            _reject_access_to_protected_files(self._read({}), after)
 
     def check_writing(self, caller: Caller, changes: Mapping[str, bytes | None]) -> None:
         """Reject a non-administrator's change to the access settings or to the files that they name."""
@@ -42,7 +42,7 @@ class AccessChanges:
         if keys:
             reason = "these settings, and the files and secrets that they name, control who may log in"
             raise _forbidden(keys, reason)
-        _reject_exposures(before, after)
+        _reject_access_to_protected_files(before, after)
 
     def _read(self, changes: Mapping[str, bytes | None]) -> AccessSettings:
         instead = {self._config_dir / name: data for name, data in changes.items()}
@@ -55,7 +55,7 @@ def _differences(before: Mapping[Key, object], after: Mapping[Key, object]) -> s
     return {key for key in before.keys() | after.keys() if before.get(key) != after.get(key)}
 
 
-def _reject_exposures(before: AccessSettings, after: AccessSettings) -> None:
+def _reject_access_to_protected_files(before: AccessSettings, after: AccessSettings) -> None:
     if keys := _differences(before.exposures, after.exposures) & after.exposures.keys():
         raise _forbidden(keys, "this gives access to files that control who may log in")
 

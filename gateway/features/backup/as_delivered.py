@@ -66,7 +66,7 @@ def factory_reset(config: Path, state: Path) -> list[str]:
     """
     config_dir = real_path(config)
     with locked(state):
-        files = list(_files(config_dir, state))
+        files = list(_config_files_to_delete(config_dir, state))
         errors = _remove([*_stored_data_paths(config_dir, state), *files])
         for path in files:
             _leave_to_root(path, config_dir)
@@ -176,7 +176,7 @@ def _stored_data_paths(config_dir: Path, state: Path) -> Iterator[Path]:
         yield from (journal, *_copies_of(journal))
 
 
-def _files(config_dir: Path, state: Path) -> Iterator[Path]:
+def _config_files_to_delete(config_dir: Path, state: Path) -> Iterator[Path]:
     """Yield the configuration's files: YAML files, the files that they refer to, keys, and earlier versions
     of all.
     """

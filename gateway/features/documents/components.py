@@ -27,7 +27,7 @@ class HasComponents(Protocol):
     """A source with parts that can fail independently, such as an index."""
 
     def components(self, source: str) -> Iterable[Component]:
-        """Return these parts, named after the source."""
+        """Return the source's independent parts as health components, named after `source`."""
         ...
 
 

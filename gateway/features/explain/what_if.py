@@ -27,7 +27,7 @@ class Change(msgspec.Struct, frozen=True):
     after: ValueAndQuality
 
 
-class WhatIf(msgspec.Struct, frozen=True):
+class WhatIfResult(msgspec.Struct, frozen=True):
     """The result of a what-if calculation."""
 
     changes: tuple[Change, ...]
@@ -39,7 +39,7 @@ def what_if(
     now: Mapping[str, ValueAndQuality],
     overrides: Mapping[str, Value],
     windows: WindowPlan | None = None,
-) -> WhatIf:
+) -> WhatIfResult:
     """Return how the calculated tags would change if `overrides` replaced the current values in `now`.
 
     Both are keyed by device/tag. `windows` is the plan of the time-window tags.
@@ -57,7 +57,7 @@ def what_if(
     needs |= over_time
     unknown = _unknown(needs, stateful | over_time.keys(), changed | overrides.keys(), set(overrides))
     within = {tag for inputs in over_time.values() for tag in inputs if tag.startswith(INTERNAL_PREFIX)}
-    return WhatIf(
+    return WhatIfResult(
         tuple([Change(tag, before[tag], after[tag]) for tag in after if tag in changed - unknown - within]),
         tuple([tag for tag in needs if tag in unknown - within]),
     )

@@ -57,7 +57,7 @@ class Shadows(msgspec.Struct, frozen=True, kw_only=True):
     refused: tuple[str, ...] = ()  # the reasons why parts of the request were rejected
 
 
-class ShadowRequest(msgspec.Struct, frozen=True, kw_only=True):
+class DesiredValueRequest(msgspec.Struct, frozen=True, kw_only=True):
     """An operator's request to confirm or discard desired values."""
 
     action: str  # one of `ACTIONS`
@@ -75,7 +75,11 @@ class ShadowSource(Protocol):
         ...
 
     def execute(
-        self, request: ShadowRequest, *, done: Callable[[Shadows], None], refused: Callable[[int, str], None]
+        self,
+        request: DesiredValueRequest,
+        *,
+        done: Callable[[Shadows], None],
+        refused: Callable[[int, str], None],
     ) -> None:
         """Execute `request`, then call either `done` or `refused`."""
         ...
@@ -133,8 +137,8 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     )
 
 
-def parse_request(query: str, *, who: str) -> ShadowRequest:
-    """Parse a query string into a `ShadowRequest`. Raises `ValueError` with a message for the user."""
+def parse_request(query: str, *, who: str) -> DesiredValueRequest:
+    """Parse a query string into a `DesiredValueRequest`. Raises `ValueError` with a message for the user."""
     fields = parameters(query, _KEYS, repeated={"name"})
     action, names = fields.get("do", [""])[0], tuple(filter(None, fields.get("name", ())))
     if action not in ACTIONS:
@@ -146,7 +150,7 @@ def parse_request(query: str, *, who: str) -> ShadowRequest:
         if action == "discard" or len(names) > 1:
             raise ValueError("value: allowed only with do=confirm and a single name")
         value = parse_value(fields["value"][0])
-    return ShadowRequest(action=action, names=names, value=value, by=who)
+    return DesiredValueRequest(action=action, names=names, value=value, by=who)
 
 
 def format_value(value: Any) -> str:

@@ -133,7 +133,9 @@ def _parse_update(message: dict[str, Any]) -> ReplicaUpdate:
             raise ShadowMessageError(f"{path}: found two changes from the same site, expected one")
     seen = _parse_version_vector(message.get("has"), "has")
     if late := [change for changes in paths.values() for change in changes if not change.is_covered_by(seen)]:
-        raise ShadowMessageError(f"has: does not cover the change {late[0].number} of {late[0].site}")
+        raise ShadowMessageError(
+            f"has: the version vector does not cover change {late[0].number} of site {late[0].site}"
+        )
     return ReplicaUpdate(
         sender=_site(message["from"], "from"),
         seen=seen,

@@ -11,7 +11,7 @@ from gateway.core.command import CommandResult, Policy
 from gateway.core.formatting import rfc3339
 from gateway.core.quality import is_good, of_value
 from gateway.core.tasks import Launch
-from gateway.features.shadows.api import ShadowRequest, Shadows, ShadowView, format_value
+from gateway.features.shadows.api import DesiredValueRequest, Shadows, ShadowView, format_value
 from gateway.features.shadows.shadow import Shadow, to_json_value
 from gateway.features.shadows.writer import DONE, Commands
 from gateway.pipeline.translate.command import ParsedCommand
@@ -93,13 +93,20 @@ class ShadowPages:
                     yield view_of(topic, shadow, tag)
 
     def execute(
-        self, request: ShadowRequest, *, done: Callable[[Shadows], None], refused: Callable[[int, str], None]
+        self,
+        request: DesiredValueRequest,
+        *,
+        done: Callable[[Shadows], None],
+        refused: Callable[[int, str], None],
     ) -> None:
         """Execute `request` in the background. See `ShadowSource.execute`."""
         self._launch("shadow", self._execute(request, done, refused))
 
     async def _execute(
-        self, request: ShadowRequest, done: Callable[[Shadows], None], reject: Callable[[int, str], None]
+        self,
+        request: DesiredValueRequest,
+        done: Callable[[Shadows], None],
+        reject: Callable[[int, str], None],
     ) -> None:
         rejections = []
         changed = set()
@@ -118,7 +125,7 @@ class ShadowPages:
         else:
             reject(409, "; ".join(rejections))
 
-    async def _execute_one(self, request: ShadowRequest, name: str) -> str:
+    async def _execute_one(self, request: DesiredValueRequest, name: str) -> str:
         """Execute the request for one tag, file or folder. Return why it was rejected, or "" on success."""
         device, _, tag = name.partition("/")
         matches = [

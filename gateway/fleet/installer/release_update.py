@@ -96,7 +96,7 @@ class ReleaseUpdate(UpdateHandler):
         """
         if returned := self._releases.state().returned:
             raise UpdateFailedError(returned)
-        self._releases.keep()
+        self._releases.end_probation()
 
     def _current_release(self) -> Release | None:
         if not self._machine.gateway.restart_command:

@@ -139,7 +139,7 @@ class Releases:
             self._reset_probation()
             launcher.replace(self._programs_dir, CURRENT, release=release)
 
-    def keep(self) -> None:
+    def end_probation(self) -> None:
         """End probation and make the current release the last good one.
 
         Raises if the launcher has rolled it back.

@@ -27,7 +27,7 @@ def preview_files(
     """Yield the differences between `folder` and the version that each group has."""
     summariser = Summariser()
     new = _summarise_folder(summariser, folder)
-    for index, (heading, _, published) in enumerate(_by_published(state, manifest, groups)):
+    for index, (heading, _, published) in enumerate(_group_by_published_version(state, manifest, groups)):
         yield heading
         old: Summary = {}
         if published is not None and published.content is not None:
@@ -51,7 +51,7 @@ def preview_configuration(
     `files` is keyed by gateway; the empty name stands for every gateway. `group_of` maps gateways to their
     groups, where known.
     """
-    for heading, sharing, published in _by_published(editor.state, manifest, groups):
+    for heading, sharing, published in _group_by_published_version(editor.state, manifest, groups):
         yield heading
         sent = None if published is None else SentConfiguration(editor, published, summariser)
         differences: dict[str, Sequence[str]] = {}
@@ -84,7 +84,7 @@ def by_gateways(differences: Mapping[str, Sequence[str]]) -> Iterator[str]:
         yield from (f"    {line}" for line in lines)
 
 
-def _by_published(
+def _group_by_published_version(
     state: RepositoryState, manifest: Manifest, groups: Sequence[str]
 ) -> Iterator[tuple[str, list[str], Manifest | None]]:
     """Group `groups` by their published version, and yield a heading, the groups and the

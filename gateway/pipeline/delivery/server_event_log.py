@@ -77,7 +77,7 @@ class ServerEventLog:
         """Write a server's own events to the journal."""
         return self._hub.put_server_event(batch)
 
-    def frozen(self, point: str) -> FrozenCounter | None:
+    def last_frozen_value(self, point: str) -> FrozenCounter | None:
         """Return the frozen value of a counter, or None if it has none."""
         count = self._hub.resettable_counters.counts.get(point)
         return None if count is None else count.frozen

@@ -72,7 +72,7 @@ def test_last_good_release_reads_the_log_written_during_probation(tmp_path: Path
     assert programs.runs() == f"1 {NEWEST}"
 
     programs.releases.switch(second)
-    programs.releases.keep()
+    programs.releases.end_probation()
     assert programs.runs() == f"2 {NEWEST + 1}"
     # the older release could not read that log
     with pytest.raises(UpdateRejectedError, match="publish a newer one"):

@@ -106,7 +106,7 @@ def test_release_is_rolled_back_after_three_starts_on_probation(programs: Progra
     assert "was rolled back to the last good release" in programs.launch("count").stderr
     assert programs.runs() == "1"
     with pytest.raises(FleetError, match="started 3 times and did not keep running"):
-        programs.releases.keep()
+        programs.releases.end_probation()
     programs.start_probation("3")
     assert (programs.releases.state().starts, programs.releases.state().returned) == (0, "")
 
@@ -118,7 +118,7 @@ def test_other_users_cannot_block_a_start_with_the_lock_file(programs: Programs)
 
 def test_starts_of_a_kept_release_are_not_counted(programs: Programs) -> None:
     programs.start_probation("2")
-    programs.releases.keep()
+    programs.releases.end_probation()
     for _ in range(launcher.STARTS_MAX + 1):
         launcher.count_start(str(programs.home))
     assert programs.runs() == "2"

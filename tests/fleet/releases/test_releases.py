@@ -40,7 +40,7 @@ def test_a_prepared_release_runs_only_after_the_switch(programs: Programs) -> No
     programs.releases.switch(second)
     assert programs.releases.state().is_on_probation
     assert (programs.runs(), programs.runs("last-good")) == ("2", "1")
-    programs.releases.keep()
+    programs.releases.end_probation()
     programs.releases.roll_back()  # no effect: the probation is over
     assert (programs.runs(), programs.runs("last-good")) == ("2", "2")
 
@@ -116,7 +116,7 @@ def test_drivers_are_carried_over_to_a_new_package(programs: Programs) -> None:
     wheel = write_wheel(programs.work / "hwmon-1.0-py3-none-any.whl", {"hwmon.py": "NAME = 'sensors'\n"})
     driver = programs.store.adopt(describe_driver([wheel], programs.work)[0])
     programs.releases.switch(programs.releases.prepare(programs.tree("2", program=USES_DRIVER), [driver]))
-    programs.releases.keep()
+    programs.releases.end_probation()
     assert programs.runs() == "sensors"
     shutil.rmtree(programs.home / MODULES)
     write_release(programs.home / MODULES, "3", program=USES_DRIVER + "print(3)")
@@ -132,7 +132,7 @@ def test_adopting_the_package_repairs_any_corruption(
     wheel = write_wheel(programs.work / "hwmon-1.0-py3-none-any.whl", {"hwmon.py": "NAME = 'sensors'\n"})
     driver = programs.store.adopt(describe_driver([wheel], programs.work)[0])
     programs.releases.switch(programs.releases.prepare(programs.tree("2"), [driver]))
-    programs.releases.keep()
+    programs.releases.end_probation()
     next(programs.file("").glob(damaged)).write_text("damaged")
     programs.releases.adopt()
     assert programs.runs() == "1"
@@ -155,7 +155,7 @@ def test_old_releases_are_removed_unless_running(programs: Programs) -> None:
         child.stdout.readline()
         assert (releases.release_of(child.pid), releases.release_of(os.getpid())) == (waits, None)
         for version in "345":
-            releases.keep()
+            releases.end_probation()
             programs.start_probation(version)
         releases.collect()
         assert versions(programs) == ["2", "3", "4", "5"]

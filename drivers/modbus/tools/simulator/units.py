@@ -130,7 +130,7 @@ def _items(device: DeviceSpec, model: ModbusDevice, *, seed: int, start_ns: int)
         )
         items.append(Item(point, table, field, motion))
     for table, register in powers.keys() - tagged_factors:
-        items.append(_factor(device.name, table, register, powers[table, register]))
+        items.append(_scale_factor_item(device.name, table, register, powers[table, register]))
     return items
 
 
@@ -181,6 +181,6 @@ def _power(point: Point, field: Field, *, seed: int) -> int:
     return _POWERS[-1]
 
 
-def _factor(device: str, table: Table, register: int, power: int) -> Item:
+def _scale_factor_item(device: str, table: Table, register: int, power: int) -> Item:
     point = Point(device=device, tag=f"power of ten at {register}", type=ValueType.INT)
     return Item(point, table, Field(type=DataType.INT16, start=register), _constant(power))

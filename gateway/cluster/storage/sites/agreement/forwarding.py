@@ -168,7 +168,7 @@ class WriteForwarder:
                 self._number += 1
                 site = self._leader_of(operation)
                 passed = ForwardedWrite(
-                    site, f"{self._run}/{self._number}", now_ms, self._stream.origin_of(site)
+                    site, f"{self._run}/{self._number}", now_ms, self._stream.origin_name_of(site)
                 )
         except GatewayError as error:
             response = WriteResponse.from_error(error, "nothing was written: ")
@@ -335,7 +335,7 @@ class WriteForwarder:
             site = self._leads.for_rule(rule).site
             self._check_leader(rule, site)
             await self._stream.send_content(site, [content])
-            origin = self._stream.origin_of(site)
+            origin = self._stream.origin_name_of(site)
             response = (
                 await self._send_to_leader(site, request, [content], origin=origin, is_sent=False)
             ).answer

@@ -148,7 +148,7 @@ class ChangeStream:
         sender = self._senders.get(site)
         return None if sender is None else sender.peer.level
 
-    def origin_of(self, site: str) -> str:
+    def origin_name_of(self, site: str) -> str:
         """Return the last known origin name under which a site numbers its changes."""
         return self._receiver.progress_of(site).origin or site
 
