@@ -96,7 +96,9 @@ class _Sink:
         return False
 
     def commit_soon(self) -> None:
-        raise AssertionError("a polling master does not wait for a commit")
+        raise AssertionError(
+            "commit_soon was called, but a polling Modbus master never requests a journal commit"
+        )
 
     def is_hurried(self) -> bool:
         return False

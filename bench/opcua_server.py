@@ -237,7 +237,7 @@ def _measure_scan_periods(figures: Figures, programs: Programs, folder: Path, pl
     ]
 
 
-class Periods(NamedTuple):
+class ScanPeriodStats(NamedTuple):
     """Statistics of the time between two reads of the same device."""
 
     mean_ms: float
@@ -260,7 +260,7 @@ def _drain_notifications(clients: list[Subscriber], until_s: float) -> None:
         time.sleep(0.01)
 
 
-def _periods(load: Plant, window_s: float, clients: list[Subscriber]) -> Periods:
+def _periods(load: Plant, window_s: float, clients: list[Subscriber]) -> ScanPeriodStats:
     since_ns = time.monotonic_ns()
     client_thread = threading.Thread(target=_drain_notifications, args=(clients, time.monotonic() + window_s))
     client_thread.start()
@@ -274,7 +274,7 @@ def _periods(load: Plant, window_s: float, clients: list[Subscriber]) -> Periods
             at_ns.setdefault(unit, []).append(when_ns)
     found_ms = [(b - a) / 1e6 for times in at_ns.values() for a, b in pairwise(times)]
     off = sorted(abs(period_ms / SCAN_MS - 1) * 100 for period_ms in found_ms)
-    return Periods(
+    return ScanPeriodStats(
         mean_ms=fmean(found_ms),
         off_percent=off[len(off) * 95 // 100],
         is_near=sum(deviation <= 5 for deviation in off) / len(off),

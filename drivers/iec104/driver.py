@@ -154,7 +154,7 @@ class Iec104Driver:
             self.devices.values(),
             points_read=self.points_read,
         )
-        if not report.is_up or now_ns < self._grace_ns or self._delivers():
+        if not report.is_up or now_ns < self._grace_ns or self._is_receiving_values():
             return report
         if not self._is_flowing:
             return msgspec.structs.replace(report, state=LinkState.CONNECTING, reason=self.offline_reason(""))
@@ -163,7 +163,7 @@ class Iec104Driver:
         reason = f"connected, but no station sends values: {error or 'waiting for the interrogation'}"
         return msgspec.structs.replace(report, state=state, reason=reason)
 
-    def _delivers(self) -> bool:
+    def _is_receiving_values(self) -> bool:
         stations = self.stations.values()
         return self._is_flowing and (not stations or any(station.is_delivering for station in stations))
 
@@ -306,7 +306,7 @@ class Iec104Driver:
                 station.on_transfer_start(now_ns)
 
     def _end_flow(self) -> None:
-        if self._delivers():
+        if self._is_receiving_values():
             self._grace_ns = self._clock.monotonic_ns() + SWITCH_NS
         if self._is_flowing:
             self._is_flowing, self._reports.deadlines_changed = False, True

@@ -93,13 +93,13 @@ def reduce_value_set(resource: dict[str, Any]) -> dict[str, Any]:
     """
     reduced: dict[str, Any] = {name: value for name, value in resource.items() if name in _CODES}
     for part in ("include", "exclude"):
-        rules = [_rule(rule) for rule in resource.get("compose", {}).get(part, ())]
+        rules = [_reduce_value_set_rule(rule) for rule in resource.get("compose", {}).get(part, ())]
         if rules:
             reduced.setdefault("compose", {})[part] = rules
     return reduced
 
 
-def _rule(rule: dict[str, Any]) -> dict[str, Any]:
+def _reduce_value_set_rule(rule: dict[str, Any]) -> dict[str, Any]:
     reduced: dict[str, Any] = {
         name: rule[name] for name in ("system", "version", "filter", "valueSet") if name in rule
     }

@@ -87,7 +87,10 @@ def belongs_to(version: Version, reports: Sequence[Resource]) -> bool:
 
 
 def is_of_unknown_sample(group: Group) -> bool:
-    """Return whether an observation without a stored report must not replace one of another time."""
+    """Return whether an observation may be of a different specimen than a stored one with another timestamp.
+
+    It is used when no stored report identifies the specimen; the stored observation is then not replaced.
+    """
     if order_numbers(group.resource, "FILL") or not group.time:  # OBX-21 identifies it, or no time is given
         return False
     return group.revision is Revision.STATUS or bool(group.report and group.report.time)

@@ -23,7 +23,7 @@ from gateway.aio.listener import Listener
 from gateway.config.values import HostPort
 from gateway.terminal.text import echo
 
-KEPT_MAX: Final = 10_000  # resources; beyond this the oldest is evicted
+KEPT_MAX: Final = 10_000  # resources; beyond this the least recently used is evicted
 _OR: Final = re.compile(r"(?<!\\),")
 
 
@@ -128,6 +128,8 @@ class SimulatedServer:
         results = []
         for entry, (location, is_written) in zip(entries, targets, strict=True):
             results.append((200 if location in self.kept else 201, location))
+            if location in self.kept:  # so that a patient is not evicted before their study
+                self.kept[location] = self.kept.pop(location)
             if is_written:
                 self._write(location, with_references(entry["resource"], addresses))
         return results

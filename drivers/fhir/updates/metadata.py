@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from drivers.fhir.definitions.resource import Resource
 
-_STAMP: Final = "updated-"
+_GENERATED_ID_PREFIX: Final = "updated-"
 
 
 def with_stored_times(stored: Resource, resource: Resource) -> Resource:
@@ -22,13 +22,13 @@ def with_stored_times(stored: Resource, resource: Resource) -> Resource:
         return resource
     if _source(stored) == _source(resource):
         return {**resource, "identifier": stored["identifier"]}
-    identifiers = [_without_stamp(identifier) for identifier in identifiers]
+    identifiers = [_without_generated_id(identifier) for identifier in identifiers]
     free = next(
         (at for at, item in enumerate(identifiers) if isinstance(item, dict) and "id" not in item), None
     )
     if free is None:
         return resource
-    stamp = _STAMP + hashlib.sha256(_source(resource).encode(errors="replace")).hexdigest()[:8]
+    stamp = _GENERATED_ID_PREFIX + hashlib.sha256(_source(resource).encode(errors="replace")).hexdigest()[:8]
     identifiers[free] = {**identifiers[free], "id": stamp}
     return {**resource, "identifier": identifiers}
 
@@ -54,8 +54,8 @@ def _source(resource: Resource) -> str:
     return str(meta.get("source", "") if isinstance(meta, dict) else "").partition("#")[0]
 
 
-def _without_stamp(value: Any) -> Any:
-    if isinstance(value, dict) and str(value.get("id")).startswith(_STAMP):
+def _without_generated_id(value: Any) -> Any:
+    if isinstance(value, dict) and str(value.get("id")).startswith(_GENERATED_ID_PREFIX):
         return {key: child for key, child in value.items() if key != "id"}
     return value
 
@@ -67,4 +67,4 @@ def _content(value: Any) -> Any:
     if not isinstance(value, dict):
         return value
     ignored = ("meta", "text") if "resourceType" in value else ("reference",)
-    return {key: _content(child) for key, child in _without_stamp(value).items() if key not in ignored}
+    return {key: _content(child) for key, child in _without_generated_id(value).items() if key not in ignored}
