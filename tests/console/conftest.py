@@ -78,6 +78,7 @@ def open_page(chromium: Any, console: Console) -> Iterator[Callable[..., Any]]:
 
     def open_as(name: str = "", path: str = "", **options: Any) -> Any:
         context = chromium.new_context(base_url=console.url, **options)
+        context.set_default_timeout(scaled_timeout(10) * 1000)
         contexts.append(context)
         if name:
             cookies = console.client(name).cookies

@@ -10,7 +10,7 @@ import pytest
 from gateway.api.users.store import UserStore
 from gateway.console.page_list import all_parts
 from tests.console.console_process import Console
-from tests.console.page_rig import FIND, SCRIPT
+from tests.console.page_rig import FIND, SCRIPT, WITHIN_MS
 from tests.peers import require
 from tests.system.waiting import until
 
@@ -54,7 +54,9 @@ def test_no_page_has_accessibility_violations(
     def check_page(path: str) -> None:
         page.goto(f"{console.url}/{path}")
         if page.locator("#clock").count():
-            page.wait_for_selector("#clock:has-text(':')")
+            page.wait_for_selector("#clock:has-text(':')", timeout=WITHIN_MS)
+        # axe-core skips the configuration editor while it is loading
+        page.wait_for_selector("[aria-busy]", state="detached", timeout=WITHIN_MS)
         violations.extend(page.evaluate(FIND, rules))
 
     paths = [

@@ -132,6 +132,28 @@ def test_draft_survives_closed_tab_logout_and_manual_edit(
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("path", ["config", "config/draft"])
+def test_draft_is_opened_after_gateway_was_unavailable_at_page_load(
+    open_page: Callable[..., Any], console: Console, path: str
+) -> None:
+    erik = console.client("erik")
+    page = open_oven(open_page("erik", "configuration"))
+    with page.expect_response("**/config/draft"):
+        type_after(page, "unit: 1", "0")
+    page.context.close()
+    reopened = open_page("erik", "you")
+    reopened.route(
+        f"**/api/v1/{path}", lambda route: route.fulfill(status=503, json={"title": "unavailable"}), times=1
+    )
+    reopened.goto("configuration")
+    open_oven(reopened)  # clicks as soon as the page accepts input
+    assert reopened.locator(".cm-line", has_text="unit: 10").count() == 1
+    assert reopened.locator("#notices .bad").count() == 0
+    reopened.context.close()
+    erik("DELETE", "config/draft")
+
+
+@pytest.mark.long
 def test_confirmed_change_is_kept_with_its_comments(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
@@ -275,7 +297,7 @@ def test_discovered_devices_open_in_editor(
     page.click("#discovery .main")
     page.click("#discovery a:has-text('Open in editor')", timeout=timeout_ms(30))
     page.wait_for_selector(".cm-line:has-text('unit: 2')", timeout=timeout_ms(15))
-    page.wait_for_selector("#notices :text('unit-1 is oven')")
+    page.wait_for_selector("#notices :text('unit-1 is already configured as oven')")
     page.wait_for_selector("#verdict:has-text('No errors')", timeout=timeout_ms(15))
     page.wait_for_selector("#files [aria-current]:has-text('devices/plc.yaml')")
     assert list(oven.parent.iterdir()) == [oven]  # nothing is applied automatically

@@ -25,9 +25,11 @@ const remove = document.getElementById("delete-file");
 const files = new Map(); // name → { disk, text, digest, base, readOnly }; disk null: a new file; text null: to be deleted
 let faults = [];
 let checks = 0;
+let selections = 0;
 let view = null; // the last response to GET config
 let debounceTimer;
 let checkTimer;
+let pollTimer;
 let checkDurationMs = 0; // duration of the last check; the next one is delayed by as much, so slow checks run less often
 let current = null;
 let secretsOf = null; // number of the revision whose secrets are to be restored
@@ -38,6 +40,7 @@ const others = () => [...files].filter(([name, file]) => name !== current && fil
 
 const editor = new Editor(document.getElementById("editor"), { api, nonce: container.dataset.nonce, changed: onEdit, others });
 const pathOf = (name) => name.split("/").map(encodeURIComponent).join("/");
+const isUnavailable = (error) => error.status === 0 || error.status === 503;
 
 // Files
 
@@ -49,20 +52,29 @@ async function load(name) {
   const file = files.get(name);
   if (file.isLoaded) return file;
   const response = await api("GET", `config/files/${pathOf(name)}`);
+  if (file.isLoaded) return file; // a concurrent request finished first, and the text may have been edited since
   Object.assign(file, { disk: response.text, text: response.text, digest: response.digest, base: response.digest, isLoaded: true });
   return file;
 }
 
 async function open(name, fault = null) {
   if (!files.has(name)) return;
-  syncFromEditor();
   const file = await load(name);
+  syncFromEditor(); // includes what was typed while the file was loading
   current = name;
   document.getElementById("file-name").textContent = name;
   editor.open(name, file.text ?? "", { isReadOnly: Boolean(file.readOnly) || file.text === null || isOwnChangePending() });
   showFiles();
   showFaults();
   if (fault) editor.goTo(fault.line, fault.column);
+}
+
+/** Opens a file that the user clicked, unless they click another one while it loads. */
+async function select(name, fault = null) {
+  if (!files.has(name)) return;
+  const number = ++selections;
+  await load(name);
+  if (number === selections) await open(name, fault);
 }
 
 /** Copies the editor's text to the entry of the open file. */
@@ -90,7 +102,7 @@ function showFiles() {
   list.replaceChildren(...[...files].map(([name, file]) => {
     const marks = [file.text === null && file.isLoaded ? "deleted" : file.disk === null ? "new" : isChanged(file) ? "changed" : "", filesWithErrors.has(name) ? "errors" : ""];
     const mark = marks.filter(Boolean).join(", ");
-    const button = element("button", { type: "button", "aria-current": name === current ? "true" : null, onclick: () => open(name) }, name,
+    const button = element("button", { type: "button", "aria-current": name === current ? "true" : null, onclick: () => select(name) }, name,
       mark ? element("span", { className: filesWithErrors.has(name) ? "mark bad" : "mark" }, ` ${mark}`) : null);
     return element("li", {}, button);
   }));
@@ -155,7 +167,7 @@ function showFaults() {
   const errorList = document.getElementById("faults");
   errorList.hidden = !faults.length;
   errorList.replaceChildren(...faults.slice(0, 50).map((fault) => element("li", {}, element("button", {
-    type: "button", className: fault.isWarning ? "uncertain" : "bad", onclick: () => open(fault.file, fault),
+    type: "button", className: fault.isWarning ? "uncertain" : "bad", onclick: () => select(fault.file, fault),
   }, fault.text))));
 }
 
@@ -170,7 +182,10 @@ function save() {
 }
 
 async function openDraft() {
-  const draft = view?.has_draft ? await api("GET", "config/draft").catch(() => null) : null;
+  const draft = view?.has_draft ? await api("GET", "config/draft").catch((error) => {
+    if (isUnavailable(error)) throw error;
+    return null;
+  }) : null;
   for (const [name, text] of Object.entries(draft?.files || {})) {
     if (!files.has(name)) files.set(name, { disk: null, text, digest: "", base: "", isLoaded: true, readOnly: "" });
     const file = await load(name);
@@ -185,6 +200,11 @@ guard(() => Object.keys(changes()).length > 0);
 
 const isOwnChangePending = () => view?.change?.by === user;
 
+function schedulePoll(delayMs) {
+  clearTimeout(pollTimer);
+  pollTimer = setTimeout(poll, delayMs);
+}
+
 async function poll() {
   const before = view;
   try {
@@ -193,7 +213,7 @@ async function poll() {
     const isRestart = view?.change?.restart_for?.length && error.status === 503;
     const moved = view?.change ? " If the new configuration gives the console another address, open that address and confirm it there." : "";
     notice("gone", isRestart ? "uncertain" : "bad", isRestart ? "The gateway is restarting …" : `${error.message}.${moved}`);
-    if (view?.change) setTimeout(poll, RETRY_MS);
+    if (view?.change) schedulePoll(RETRY_MS);
     return;
   }
   notice("gone");
@@ -294,7 +314,7 @@ function showPending() {
   const savedEdits = reverted?.aside?.length ? ` Edits made on disk during the confirmation period were saved in ${reverted.aside.join(", ")}.` : "";
   notice("reverted", "uncertain", !change && reverted && `The configuration that ${reverted.by} applied at ${timeText(reverted.applied_ms)} `
     + `was rolled back: ${reverted.why}.${savedEdits}${reverted.by === user && Object.keys(changes()).length ? " Your edits are still in the editor." : ""}`);
-  if (change) setTimeout(poll, PENDING_POLL_MS);
+  if (change) schedulePoll(PENDING_POLL_MS);
 }
 
 /** Confirms over a new connection. The console closes each older connection that is used, so retry until the browser opens one. */
@@ -388,12 +408,28 @@ function notice(kind, level, text = "", actions = []) {
 
 // Startup
 
-await poll();
-await openDraft();
-showConflicts();
-await open(files.has("gateway.yaml") ? "gateway.yaml" : files.keys().next().value);
+/** Loads the file list and the user's draft, and opens the first file. Returns false if the gateway is unavailable. */
+async function start() {
+  try {
+    await poll();
+    if (!view) return false;
+    await openDraft();
+    showConflicts();
+    showPending(); // its text depends on the draft
+    await open(files.has("gateway.yaml") ? "gateway.yaml" : files.keys().next().value);
+  } catch (error) {
+    notice(isUnavailable(error) ? "gone" : "start", "bad", `${error.message}.`);
+    return !isUnavailable(error);
+  }
+  return true;
+}
+
+while (!(await start())) await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
 const job = new URLSearchParams(location.search).get("found");
 if (job) await openJobResult(job);
+// The editor is inert until now, because a file opened earlier would overwrite its draft with the text on disk.
+container.inert = false;
+container.removeAttribute("aria-busy");
 showRevisions({ open: reopen });
 showSecrets(() => poll().then(check));
 check();
