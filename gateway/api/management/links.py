@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final, Literal
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -11,6 +11,7 @@ from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader
+from gateway.core.quality import COMM_LOST
 from gateway.core.role import Role
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.views.source import DeviceStatus, LinkStatus, StatusSource
@@ -18,6 +19,8 @@ from gateway.pipeline.views.source import DeviceStatus, LinkStatus, StatusSource
 POLL_INTERVAL_S: Final = 0.05
 LINK_SETTLE_S: Final = 0.3  # delay after which the link's state reflects this attempt
 RESPONSE_TIMEOUT_S: Final = 8.0  # timeout for the device's response
+
+Outcome: TypeAlias = Literal["answered", "failed", "waiting"]
 
 
 class Links(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,7 +46,7 @@ class Devices(msgspec.Struct, frozen=True, kw_only=True):
 class ReadResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of an on-demand read of a device."""
 
-    outcome: Literal["answered", "failed", "waiting"]  # waiting: no response yet
+    outcome: Outcome  # waiting: no response yet
     reason: str = ""
     took_ms: int
 
@@ -107,34 +110,51 @@ class LinkResource:
         if before is None:
             raise ApiError(404, f"unknown device {device}")
         started_ns = self._clock.monotonic_ns()
+        outcome, reason = await self._read_and_wait(device, *before, started_ns)
+        took_ms = (self._clock.monotonic_ns() - started_ns) // 1_000_000
+        return json_response(ReadResult(outcome=outcome, reason=reason, took_ms=took_ms))
+
+    async def _read_and_wait(
+        self, device: str, link: LinkStatus, before: DeviceStatus, started_ns: int
+    ) -> tuple[Outcome, str]:
+        """Request a read and return its outcome and the reason for a failure.
+
+        A request that was already in flight can fail although the device has recovered since, and a driver
+        starts no read while one is running. The read is therefore requested again after each such failure.
+        """
+        failures = before.failures_total
+        earlier_failures_max = failures + link.in_flight
+        requested_ns, failure = started_ns, ""
+        self._request_read(device)
+        while True:
+            await asyncio.sleep(POLL_INTERVAL_S)
+            if self._has_value_since(device, started_ns):
+                return "answered", ""
+            state = self._state_of(device)
+            if state is None:
+                raise ApiError(404, f"device {device} no longer exists")
+            link, status = state
+            now_ns = self._clock.monotonic_ns()
+            if status.failures_total > failures:
+                if not failure:  # restart the timeout only once, so that the total time is limited
+                    requested_ns = now_ns
+                failures, failure = status.failures_total, status.reason or "no response"
+                if failures > earlier_failures_max:
+                    return "failed", failure
+                self._request_read(device)
+            waited_s = (now_ns - requested_ns) / 1e9
+            if link.state == "down" and waited_s > LINK_SETTLE_S:
+                return "failed", f"{link.name}: {link.reason}"
+            if waited_s > RESPONSE_TIMEOUT_S:
+                return ("failed", failure) if failure else ("waiting", "no response yet")
+
+    def _request_read(self, device: str) -> None:
         if reason := self._devices.read_now(device):
             raise ApiError(409, f"cannot read {device}: {reason}")
-        result = None
-        while result is None:
-            await asyncio.sleep(POLL_INTERVAL_S)
-            result = self._result(device, before[1], started_ns)
-        return json_response(result)
 
     def _state_of(self, device: str) -> tuple[LinkStatus, DeviceStatus] | None:
         pairs = ((link, status) for link in self._source.status().links for status in link.devices)
         return next(((link, status) for link, status in pairs if status.name == device), None)
-
-    def _result(self, device: str, before: DeviceStatus, started_ns: int) -> ReadResult | None:
-        took_ns = self._clock.monotonic_ns() - started_ns
-        took_ms = took_ns // 1_000_000
-        if self._has_value_since(device, started_ns):
-            return ReadResult(outcome="answered", took_ms=took_ms)
-        state = self._state_of(device)
-        if state is None:
-            raise ApiError(404, f"device {device} no longer exists")
-        link, now = state
-        if now.failures_total > before.failures_total:
-            return ReadResult(outcome="failed", reason=now.reason or "no response", took_ms=took_ms)
-        if link.state == "down" and took_ns > LINK_SETTLE_S * 1e9:
-            return ReadResult(outcome="failed", reason=f"{link.name}: {link.reason}", took_ms=took_ms)
-        if took_ns > RESPONSE_TIMEOUT_S * 1e9:
-            return ReadResult(outcome="waiting", reason="no response yet", took_ms=took_ms)
-        return None
 
     def _has_value_since(self, device: str, started_ns: int) -> bool:
         """Return whether a value of the device has been read since then, ignoring
@@ -151,7 +171,5 @@ class LinkResource:
 
 
 def _is_lost(quality: int | tuple[int, ...]) -> bool:
-    from gateway.core.quality import COMM_LOST
-
     qualities = quality if isinstance(quality, tuple) else (quality,)
     return all(value_quality & COMM_LOST for value_quality in qualities)
