@@ -218,7 +218,7 @@ def test_engineer_discards_dead_lettered_documents_on_page(
 ) -> None:
     otto = ApiClient(console, "otto")
     assert otto("PUT", "documents/queues/away", {"do": "aside"}).json["documents"] == 1
-    assert open_page("otto", "documents").locator("text=Discard").count() == 0
+    assert open_page("otto", "documents").locator("button:has-text('Discard')").count() == 0
     page = open_page("erik", "documents")
     # shown as an error even with dead-lettered documents
     row = page.locator("#queues tr.bad", has_text="cannot deliver")

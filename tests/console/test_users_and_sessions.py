@@ -80,7 +80,7 @@ def test_wrong_password_is_reported_and_can_be_reset_from_cli(
         page.fill("[name=password]", password)
         page.click("button.main")
         if password == "forgotten":
-            assert "wrong" in page.locator("[role=alert]").text_content()
+            assert "invalid user name or password" in page.locator("[role=alert]").text_content()
             command = ["user", "password", "vera", "--state", str(console.gateway.state)]
             subprocess.run(
                 [sys.executable, "-m", "gateway.cli.main", *command],
