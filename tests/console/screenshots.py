@@ -30,10 +30,10 @@ WAIT_MS: Final = 120_000
 WIDE: Final = {"width": 1200, "height": 720}
 PHONE: Final = {"width": 390, "height": 720}
 PICTURES: Final[tuple[tuple[str, str, dict[str, int], str], ...]] = (  # name, page, size, selector to click
-    ("overview", "", WIDE, ""),
+    ("overview", "", WIDE | {"height": 572}, ""),
     ("trend", "trends?tag=campus/power&tag=campus/power_mean&tag=water-tank/level&span=180000", WIDE, ""),
     ("write", "tags/boiler-1/setpoint", PHONE, "[data-opens=write]"),
-    ("configuration", "configuration", WIDE, ""),
+    ("configuration", "configuration", WIDE | {"height": 688}, ""),
     ("fleet", "system/fleet#gateways", WIDE | {"height": 548}, ""),  # shows simulated gateways
 )
 EXAMPLES: Final = {"{link}": "generator", "{device}": "boiler-1", "{tag}": "flow_temp"}
