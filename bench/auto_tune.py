@@ -44,7 +44,7 @@ runpy.run_module("gateway.cli.main", run_name="__main__")
 """
 
 
-def start_pair(folder: Path, stack: ExitStack, *, policies: list[str], is_real_time: bool) -> RealSites:
+def start_site_pair(folder: Path, stack: ExitStack, *, policies: list[str], is_real_time: bool) -> RealSites:
     """Start two sites of one gateway each; `stack` stops them."""
     background = Background()
     stack.callback(background.close)
@@ -92,7 +92,7 @@ async def send_bursts(sites: RealSites, *, bursts: int, keys: int, offset_s: flo
     return delays_s
 
 
-async def compare(fixed: RealSites, tuned: RealSites, *, bursts: int, keys: int) -> None:
+async def print_mean_delays(fixed: RealSites, tuned: RealSites, *, bursts: int, keys: int) -> None:
     """Print the mean delays in each third of the run."""
     results = await asyncio.gather(
         send_bursts(fixed, bursts=bursts, keys=keys, offset_s=0.0),
@@ -113,9 +113,15 @@ def main() -> int:
     parser.add_argument("--real-time", action="store_true", help="evaluate each setting for 20 s")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="gateway-bench-tune-") as name, ExitStack() as stack:
-        fixed = start_pair(Path(name, "fixed"), stack, policies=[], is_real_time=True)
-        tuned = start_pair(Path(name, "tuned"), stack, policies=["auto_tune"], is_real_time=options.real_time)
-        run(compare(fixed, tuned, bursts=max(3, round(options.seconds / BURST_S)), keys=options.keys))
+        fixed = start_site_pair(Path(name, "fixed"), stack, policies=[], is_real_time=True)
+        tuned = start_site_pair(
+            Path(name, "tuned"), stack, policies=["auto_tune"], is_real_time=options.real_time
+        )
+        run(
+            print_mean_delays(
+                fixed, tuned, bursts=max(3, round(options.seconds / BURST_S)), keys=options.keys
+            )
+        )
         print(tuned["north"].cluster("explain", f"{PREFIX.decode()}*"))
     return 0
 

@@ -23,7 +23,7 @@ from gateway.cluster.storage.generated.object_service_pb2_grpc import (
 )
 
 
-class Bare(ObjectServiceServicer):
+class BareObjectService(ObjectServiceServicer):
     """An object service that implements only `PutChunks`."""
 
     async def PutChunks(  # noqa: N802
@@ -37,7 +37,7 @@ class Bare(ObjectServiceServicer):
 async def main() -> None:
     """Print the listening port and serve until terminated."""
     server = grpc.aio.server()
-    add_ObjectServiceServicer_to_server(Bare(), server)
+    add_ObjectServiceServicer_to_server(BareObjectService(), server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     print(json.dumps({"port": port}), flush=True)

@@ -30,7 +30,7 @@ Send = Callable[[int, int], None]
 """A function that sends the frames numbered from its first argument up to its second."""
 
 
-def send_all(send: Send, count: int) -> None:
+def send_at_bus_rate(send: Send, count: int) -> None:
     """Send `count` frames at the rate of a full bus."""
     started, sent = time.monotonic(), 0
     while sent < count:
@@ -48,11 +48,11 @@ def open_channel(interface: str) -> Iterator[tuple[str, Send]]:
     if interface == SERIAL:
         adapter, port = os.openpty()
 
-        def write(start: int, end: int) -> None:
+        def write_slcan_lines(start: int, end: int) -> None:
             lines = [f"t{0x100 + number % 30:03x}8{number % 256:016x}\r" for number in range(start, end)]
             os.write(adapter, "".join(lines).encode())
 
-        yield os.ttyname(port), write
+        yield os.ttyname(port), write_slcan_lines
         os.close(adapter)
         os.close(port)
         return
@@ -78,13 +78,13 @@ async def read_with_driver(interface: str, channel: str, send: Send, count: int)
 
     async with open_library_bus(interface, channel, OPTIONS[interface]) as bus:
         reading = asyncio.create_task(bus.receive(on_frames))
-        await asyncio.to_thread(send_all, send, count)
+        await asyncio.to_thread(send_at_bus_rate, send, count)
         async with asyncio.timeout(DRAIN_TIMEOUT_S):
             await done.wait()
         reading.cancel()
 
 
-async def notifier(interface: str, channel: str, send: Send, count: int) -> None:
+async def read_with_notifier(interface: str, channel: str, send: Send, count: int) -> None:
     """Send `count` frames and receive them with python-can's Notifier, as its manual recommends."""
     received, done = 0, asyncio.Event()
 
@@ -96,7 +96,7 @@ async def notifier(interface: str, channel: str, send: Send, count: int) -> None
 
     with can.Bus(interface=interface, channel=channel, **OPTIONS[interface]) as bus:
         reader = can.Notifier(bus, [on_message], loop=asyncio.get_running_loop())
-        await asyncio.to_thread(send_all, send, count)
+        await asyncio.to_thread(send_at_bus_rate, send, count)
         with suppress(TimeoutError):  # it loses some frames on a busy machine
             async with asyncio.timeout(DRAIN_TIMEOUT_S):
                 await done.wait()
@@ -105,16 +105,16 @@ async def notifier(interface: str, channel: str, send: Send, count: int) -> None
 
 async def send_only(_interface: str, _channel: str, send: Send, count: int) -> None:
     """Send `count` frames without a receiver, to measure the sender alone."""
-    await asyncio.to_thread(send_all, send, count)
+    await asyncio.to_thread(send_at_bus_rate, send, count)
 
 
-READERS = {"ours": read_with_driver, "notifier": notifier, "nobody": send_only}
+READERS = {"ours": read_with_driver, "notifier": read_with_notifier, "nobody": send_only}
 
 
 def main(interface: str, reader: str, count: int) -> None:
     """Measure one reader on one interface, and print the CPU time per frame in µs."""
 
-    async def run() -> float:
+    async def measure_cpu_s() -> float:
         with open_channel(interface) as (channel, send):
             read = READERS[reader]
             await read(interface, channel, send, RATE // 4)  # warm-up: load modules and start threads
@@ -125,7 +125,7 @@ def main(interface: str, reader: str, count: int) -> None:
     import uvloop
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        print(runner.run(run()) / count * 1e6)
+        print(runner.run(measure_cpu_s()) / count * 1e6)
 
 
 if __name__ == "__main__":

@@ -36,14 +36,14 @@ links:
 """
 
 
-def full_bus(folder: Path, plan: Plan) -> Figures:
+def measure_full_bus(folder: Path, plan: Plan) -> Figures:
     """Measure the CPU use for a full bus, with values sampled each second and with continuous scanning.
 
     No frame may be lost.
     """
     figures = Figures(row="can bus")
     for scan in ("normal", "at-once"):
-        percent, received, rss_mb = _measure(folder / scan, plan, scan)
+        percent, received, rss_mb = _measure_gateway_on_bus(folder / scan, plan, scan)
         figures.extra[f"{scan} percent"] = percent
         figures.rss_mb = max(rss_mb, figures.rss_mb or 0.0)
         figures.lines.append(
@@ -63,7 +63,7 @@ def measure_with_modbus(programs: Programs, folder: Path, plan: Plan) -> Figures
     with plant(programs, folder, mode=Mode.ALL, units=plan.devices, registers=plan.registers,
                ports=plan.connections, logs_reads=False) as load:  # fmt: skip
         before = load.counters()
-        percent, received, rss_mb = _measure(folder / "site", plan, "normal", load)
+        percent, received, rss_mb = _measure_gateway_on_bus(folder / "site", plan, "normal", load)
         after = load.counters()
     figures.seconds = (after["t_ns"] - before["t_ns"]) / 1e9
     figures.read_points_per_s = (after["registers"] - before["registers"]) / figures.seconds
@@ -75,7 +75,7 @@ def measure_with_modbus(programs: Programs, folder: Path, plan: Plan) -> Figures
     return figures
 
 
-def adapter(plan: Plan) -> Figures:
+def measure_adapters(plan: Plan) -> Figures:
     """Measure the CPU time per frame for python-can adapters, including the sender, compared with
     python-can's Notifier.
     """
@@ -85,7 +85,7 @@ def adapter(plan: Plan) -> Figures:
         us: dict[str, list[float]] = {"ours": [], "notifier": []}
         for _ in range(REPETITIONS):  # alternate, so that a busy machine slows both equally
             for reader, samples in us.items():
-                samples.append(_adapter_us(interface, reader, frames // REPETITIONS))
+                samples.append(_measure_adapter_us(interface, reader, frames // REPETITIONS))
         driver, notifier = (statistics.median(samples) for samples in us.values())
         figures.extra[f"{interface} x"] = driver / notifier
         figures.lines.append(
@@ -94,7 +94,7 @@ def adapter(plan: Plan) -> Figures:
     return figures
 
 
-def _adapter_us(interface: str, reader: str, frames: int) -> float:
+def _measure_adapter_us(interface: str, reader: str, frames: int) -> float:
     command = [sys.executable, "-m", "bench.can_adapter", interface, reader, str(frames)]
     if interface == "udp_multicast":  # in a separate network namespace: no packet leaves this machine
         alone = 'ip link set lo up multicast on && ip route add 224.0.0.0/4 dev lo && exec "$@"'
@@ -105,7 +105,9 @@ def _adapter_us(interface: str, reader: str, frames: int) -> float:
     return float(done.stdout)
 
 
-def _measure(folder: Path, plan: Plan, scan: str, modbus: Plant | None = None) -> tuple[float, float, float]:
+def _measure_gateway_on_bus(
+    folder: Path, plan: Plan, scan: str, modbus: Plant | None = None
+) -> tuple[float, float, float]:
     """Run a gateway on a full bus.
 
     Return its CPU percentage, frames per second and RSS. Raises `RigError` if a frame is lost.
@@ -115,36 +117,41 @@ def _measure(folder: Path, plan: Plan, scan: str, modbus: Plant | None = None) -
         "sender", [sys.executable, "-m", "bench.can_sender", str(RATE), str(CHANGING)], folder=folder
     ) as bus:
         port, http = bus.json_line()["port"], free_port()
-        site = _site(folder, scan, http, plan, modbus)
+        site = _write_site_config(folder, scan, http, plan, modbus)
         command = [sys.executable, "-m", "bench.can_gateway", str(port), "run", site]
         with running("gateway", [*command, "--state", folder / "state"], folder=folder) as gateway:
             wait_for(
-                "the first frames", lambda: counters(http).get("frames received", 0) > RATE, bus, gateway
+                "the first frames",
+                lambda: fetch_link_counters(http).get("frames received", 0) > RATE,
+                bus,
+                gateway,
             )
             time.sleep(plan.settle_s)
-            usage, before = gateway.usage(), counters(http)["frames received"]
+            usage, before = gateway.usage(), fetch_link_counters(http)["frames received"]
             time.sleep(plan.window_s)
-            later, counted = gateway.usage(), counters(http)
-            _check(bus, http)
+            later, counted = gateway.usage(), fetch_link_counters(http)
+            _check_no_frames_lost(bus, http)
     seconds = (later.t_ns - usage.t_ns) / 1e9
     percent = (later.cpu_s - usage.cpu_s) / seconds * 100
     return percent, (counted["frames received"] - before) / seconds, later.rss_mb
 
 
-def _check(bus: Proc, http: int) -> None:
-    sent, counted = bus.json_line()["sent"], counters(http)
-    if lost_frames(counted) or counted["frames received"] < sent:
-        raise RigError(f"{counted['frames received']} of {sent} frames arrived: {lost_frames(counted)}")
+def _check_no_frames_lost(bus: Proc, http: int) -> None:
+    sent, counted = bus.json_line()["sent"], fetch_link_counters(http)
+    if select_loss_counters(counted) or counted["frames received"] < sent:
+        raise RigError(
+            f"{counted['frames received']} of {sent} frames arrived: {select_loss_counters(counted)}"
+        )
 
 
-def lost_frames(counted: dict[str, Any]) -> dict[str, int]:
+def select_loss_counters(counted: dict[str, Any]) -> dict[str, int]:
     """Return the non-zero counters of dropped or skipped frames."""
     return {
         name: count for name, count in counted.items() if count and ("dropped" in name or "skipped" in name)
     }
 
 
-def counters(http: int) -> dict[str, Any]:
+def fetch_link_counters(http: int) -> dict[str, Any]:
     """Return the counters of a gateway's first link, or an empty dict if they are unavailable."""
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{http}/v1/status", timeout=10) as response:
@@ -164,7 +171,7 @@ def free_port() -> int:
         return port
 
 
-def _site(folder: Path, scan: str, http: int, plan: Plan, modbus: Plant | None) -> Path:
+def _write_site_config(folder: Path, scan: str, http: int, plan: Plan, modbus: Plant | None) -> Path:
     site = folder / "site"
     site.mkdir()
     (site / "bench.dbc").write_text(DATABASE)

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from bench.can_bus import counters, free_port, lost_frames
+from bench.can_bus import fetch_link_counters, free_port, select_loss_counters
 from bench.can_signals import FIRST, MESSAGES
 from bench.rig import RigError, broker, running
 from bench.rows import Figures, Plan, percentiles
@@ -44,10 +44,10 @@ publish: [{match: "*/clock", uplink: broker, topic: "bench/{device}/{tag}"}]
 """
 
 
-def latency(folder: Path, plan: Plan) -> Figures:
+def measure_latency(folder: Path, plan: Plan) -> Figures:
     """Measure the CAN and Modbus latencies and the ratio of their medians."""
     folder.mkdir(parents=True)
-    is_over, register = threading.Event(), Register()
+    is_over, register = threading.Event(), SimulatedRegister()
     with (
         socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as bus,
         socket.create_server(("127.0.0.1", 0)) as plc,
@@ -55,13 +55,13 @@ def latency(folder: Path, plan: Plan) -> Figures:
         bus.bind(("127.0.0.1", 0))
         bus.settimeout(60)
         threads = [
-            _thread(_send_values, bus, register, is_over),
-            _thread(_serve_modbus, plc, register, is_over),
+            _start_thread(_send_values, bus, register, is_over),
+            _start_thread(_serve_modbus, plc, register, is_over),
         ]
         try:
             with broker(folder) as middle:
                 http = free_port()
-                site = _site(folder, modbus=plc.getsockname()[1], mqtt=middle.port, http=http)
+                site = _write_site_config(folder, modbus=plc.getsockname()[1], mqtt=middle.port, http=http)
                 port = str(bus.getsockname()[1])
                 command = [
                     sys.executable,
@@ -74,8 +74,8 @@ def latency(folder: Path, plan: Plan) -> Figures:
                     folder / "state",
                 ]
                 with running("gateway", command, folder=folder):
-                    latencies = _listen(middle.port, plan)
-                    lost = lost_frames(counters(http))
+                    latencies = _measure_mqtt_latencies(middle.port, plan)
+                    lost = select_loss_counters(fetch_link_counters(http))
         finally:
             is_over.set()
             for thread in threads:
@@ -93,24 +93,24 @@ def latency(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-class Register:
+class SimulatedRegister:
     """The current value of the simulated Modbus device."""
 
     def __init__(self) -> None:
         self.value = 0
 
 
-def _clock() -> int:
+def _read_clock_us() -> int:
     return time.monotonic_ns() // 1000 & 0xFFFF_FFFF
 
 
-def _thread(work: Callable[..., None], *arguments: object) -> threading.Thread:
+def _start_thread(work: Callable[..., None], *arguments: object) -> threading.Thread:
     thread = threading.Thread(target=work, args=arguments, daemon=True)
     thread.start()
     return thread
 
 
-def _send_values(bus: socket.socket, register: Register, is_over: threading.Event) -> None:
+def _send_values(bus: socket.socket, register: SimulatedRegister, is_over: threading.Event) -> None:
     _, gateway = bus.recvfrom(100)
     bus.connect(gateway)
     step = 0
@@ -120,12 +120,12 @@ def _send_values(bus: socket.socket, register: Register, is_over: threading.Even
                 other = FIRST + (step * BACKGROUND + number) % MESSAGES
                 bus.send(struct.pack("=IB3xQ", other, 8, step // 3))
             if step % EACH_MS == 0:
-                register.value = now = _clock()
+                register.value = now = _read_clock_us()
                 bus.send(struct.pack("=IB3xI4x", 0x50, 4, now))
             step += 1
 
 
-def _serve_modbus(plc: socket.socket, register: Register, is_over: threading.Event) -> None:
+def _serve_modbus(plc: socket.socket, register: SimulatedRegister, is_over: threading.Event) -> None:
     """Serve Modbus requests, returning the value as holding registers 0 and 1."""
     plc.settimeout(60)
     link, _ = plc.accept()
@@ -137,7 +137,7 @@ def _serve_modbus(plc: socket.socket, register: Register, is_over: threading.Eve
             )
 
 
-def _listen(port: int, plan: Plan) -> dict[str, list[float]]:
+def _measure_mqtt_latencies(port: int, plan: Plan) -> dict[str, list[float]]:
     latencies: dict[str, list[float]] = {"can": [], "modbus": []}
     client = MqttClient(host="127.0.0.1", port=port, client_id="bench")
     client.connect()
@@ -145,7 +145,7 @@ def _listen(port: int, plan: Plan) -> dict[str, list[float]]:
     started = time.monotonic()
     while (now := time.monotonic() - started) < 5 + plan.settle_s + plan.window_s:
         for message in client.messages(wait_s=0.1):
-            arrived = _clock()
+            arrived = _read_clock_us()
             value = msgspec.json.decode(message.payload)["v"]
             if now > 5 + plan.settle_s and value is not None:
                 latencies[message.topic.split("/")[1]].append((arrived - int(value) & 0xFFFF_FFFF) / 1000)
@@ -153,7 +153,7 @@ def _listen(port: int, plan: Plan) -> dict[str, list[float]]:
     return latencies
 
 
-def _site(folder: Path, *, modbus: int, mqtt: int, http: int) -> Path:
+def _write_site_config(folder: Path, *, modbus: int, mqtt: int, http: int) -> Path:
     site = folder / "site"
     site.mkdir()
     others = ", ".join(f'm{number}: {{at: "0x{FIRST + number:03X}:0|16@1+"}}' for number in range(MESSAGES))

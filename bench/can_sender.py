@@ -22,7 +22,7 @@ from bench.can_signals import FIRST, MESSAGES
 STEP_S: Final = 0.001
 
 
-def frames(changing: int) -> list[bytes]:
+def build_frames(changing: int) -> list[bytes]:
     """Return a few seconds of frames to send in a loop.
 
     They are built in advance so that the sender uses little CPU.
@@ -40,7 +40,7 @@ def frames(changing: int) -> list[bytes]:
 
 def main(rate: int, changing: int) -> None:
     """Send `rate` frames per second until terminated."""
-    prepared, sent, reported = frames(changing), 0, 0
+    prepared, sent, reported = build_frames(changing), 0, 0
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as bus:
         bus.bind(("127.0.0.1", 0))
         print(json.dumps({"port": bus.getsockname()[1], "sent": 0}), flush=True)

@@ -66,20 +66,20 @@ class LastValues:
         """Ignore quality changes: no message goes missing in this benchmark."""
 
 
-def decoding(plan: Plan) -> Figures:
+def measure_decoding(plan: Plan) -> Figures:
     """Measure the CPU time per frame, in µs."""
     figures = Figures(row="can decoding")
     count = FRAMES if plan.window_s > 10 else FRAMES // 5
     for name, share in (("every frame changed", 1), ("one in ten changed", 10)):
-        frames = _frames(count, share)
+        frames = _build_frames(count, share)
         database = cantools.database.load_string(DATABASE, "dbc")
-        receivers, last_values = _receivers()
+        receivers, last_values = _build_receivers()
         figures.wrong += _count_mismatches(frames, database, receivers, last_values)
         # Take the fastest of several rounds, alternating so that a busy machine slows both equally.
         gateway_us, cantools_us = float("inf"), float("inf")
         for _ in range(ROUNDS):
-            gateway_us = min(gateway_us, _us_per_frame(_decode_with_gateway, frames, receivers))
-            cantools_us = min(cantools_us, _us_per_frame(_decode_with_cantools, frames, database))
+            gateway_us = min(gateway_us, _measure_us_per_frame(_decode_with_gateway, frames, receivers))
+            cantools_us = min(cantools_us, _measure_us_per_frame(_decode_with_cantools, frames, database))
         figures.extra |= {f"{name} us": gateway_us, f"{name} x": cantools_us / gateway_us}
         figures.lines.append(
             f"{name}: {gateway_us:.2f} us per frame, cantools {cantools_us:.2f} us "
@@ -88,7 +88,7 @@ def decoding(plan: Plan) -> Figures:
     return figures
 
 
-def _frames(count: int, share: int) -> list[Frame]:
+def _build_frames(count: int, share: int) -> list[Frame]:
     """Return frames of all messages in rotation.
 
     One in `share` has different data from the previous frame of its message.
@@ -104,7 +104,7 @@ def _frames(count: int, share: int) -> list[Frame]:
     return frames
 
 
-def _receivers() -> tuple[dict[int, Callable[[Frame], None]], dict[int, LastValues]]:
+def _build_receivers() -> tuple[dict[int, Callable[[Frame], None]], dict[int, LastValues]]:
     missing = MissingMessages(lambda _device, _reason: None)
     receivers, last_values = {}, {}
     for message in read_dbc(DATABASE, "bench.dbc").messages:
@@ -126,7 +126,7 @@ def _decode_with_cantools(frames: Sequence[Frame], database: Any) -> None:
         decode(identifier, data)
 
 
-def _us_per_frame(
+def _measure_us_per_frame(
     run: Callable[[Sequence[Frame], Any], None], frames: Sequence[Frame], subject: Any
 ) -> float:
     started = time.thread_time()

@@ -23,7 +23,7 @@ from typing import Any, BinaryIO
 
 import msgspec
 
-from bench.formula import MODULUS, POSITION, RESIDUES, SERIES, Mode, read_of, version_at
+from bench.formula import MODULUS, POSITION, RESIDUES, SERIES, Mode, compute_first_read, compute_version_at
 
 SNAPSHOT_NS = 100_000_000
 MISSING_MAX = 2_000_000  # maximum number of missing reads to track; any more are only counted
@@ -39,7 +39,7 @@ class Payload(msgspec.Struct):
     n: int = 0
 
 
-class Seen:
+class StreamVersions:
     """The newest version and the missing versions of one stream (a unit, one residue of a unit, or a tag)."""
 
     __slots__ = ("last", "missing")
@@ -74,7 +74,7 @@ class Checker:
         self.counters = Counters()
         self._tags = [f"r{number:03d}" for number in range(registers)]
         self._tenths = [self._tags[residue::RESIDUES] for residue in range(RESIDUES)]
-        self._seen: dict[Any, Seen] = {}
+        self._seen: dict[Any, StreamVersions] = {}
         self._arrivals = arrivals
         self._decode = msgspec.json.Decoder(Payload).decode
         # A whole block is decoded into a struct, so an unknown, missing or non-integer tag is an error.
@@ -87,7 +87,7 @@ class Checker:
         self._units: dict[bytes, tuple[int, int]] = {}
         self._printed = 0
 
-    def message(self, topic: bytes, payload: bytes, t_ns: int) -> None:
+    def verify_message(self, topic: bytes, payload: bytes, t_ns: int) -> None:
         """Verify one PUBLISH message."""
         counters = self.counters
         counters.messages += 1
@@ -125,7 +125,7 @@ class Checker:
         position = POSITION.get(block.f0, -1)
         if not 0 <= position < MODULUS or block != self._block(*SERIES[position : position + self.registers]):
             return False
-        if not self._record_version((unit, 0), version_at(position, unit=unit), unit, 0, t_ns):
+        if not self._record_version((unit, 0), compute_version_at(position, unit=unit), unit, 0, t_ns):
             return False
         self.counters.points += self.registers
         return True
@@ -166,7 +166,7 @@ class Checker:
         position = POSITION.get(values[0], -1)
         if not 0 <= position < MODULUS or list(SERIES[position : position + len(values)]) != values:
             return False
-        version = version_at(position, unit=unit, residue=residue)
+        version = compute_version_at(position, unit=unit, residue=residue)
         return self._record_version((unit, residue), version, unit, residue, t_ns)
 
     def _check_tag(self, unit: int, tag: int, value: int, t_ns: int) -> bool:
@@ -176,7 +176,7 @@ class Checker:
         if not 0 <= position < MODULUS:
             return False
         return self._record_version(
-            (unit, tag), version_at(position, unit=unit, residue=residue), unit, residue, t_ns
+            (unit, tag), compute_version_at(position, unit=unit, residue=residue), unit, residue, t_ns
         )
 
     def _record_version(
@@ -188,7 +188,7 @@ class Checker:
         """
         seen = self._seen.get(stream)
         if seen is None:
-            seen = self._seen[stream] = Seen()
+            seen = self._seen[stream] = StreamVersions()
             seen.last = version
         else:
             ahead = (version - seen.last) % MODULUS
@@ -210,13 +210,13 @@ class Checker:
                     seen.missing.update(range(seen.last + 1, seen.last + ahead))
             seen.last += ahead
         if self._arrivals is not None:
-            read = seen.last if self.mode is Mode.ALL else read_of(seen.last, residue)
+            read = seen.last if self.mode is Mode.ALL else compute_first_read(seen.last, residue)
             if read > 0:  # a tenth of the registers that has not changed yet has no read number
                 self._arrivals.write(struct.pack("<HHIQ", unit, 0, read, t_ns))
         return True
 
 
-def packets(buffer: bytes) -> tuple[list[tuple[int, bytes]], bytes]:
+def split_packets(buffer: bytes) -> tuple[list[tuple[int, bytes]], bytes]:
     """Split `buffer` into complete packets, as (first byte, body), and the remainder (MQTT 3.1.1 §2.2)."""
     complete, at, end = [], 0, len(buffer)
     while end - at >= 2:
@@ -237,7 +237,7 @@ def packets(buffer: bytes) -> tuple[list[tuple[int, bytes]], bytes]:
     return complete, buffer[at:]
 
 
-def run(link: socket.socket, topic_filter: str, checker: Checker) -> None:
+def subscribe_and_verify(link: socket.socket, topic_filter: str, checker: Checker) -> None:
     """Subscribe and verify messages until the broker disconnects."""
     name = f"checker-{time.monotonic_ns():x}".encode()
     connect = b"\0\4MQTT\4\2\0\0" + len(name).to_bytes(2) + name
@@ -255,7 +255,7 @@ def run(link: socket.socket, topic_filter: str, checker: Checker) -> None:
             if not data:
                 return
             counters.bytes += len(data)
-            complete, buffer = packets(buffer + data)
+            complete, buffer = split_packets(buffer + data)
             acknowledgements = []
             for first, body in complete:
                 if first & 0xF0 == 0x30:
@@ -264,7 +264,7 @@ def run(link: socket.socket, topic_filter: str, checker: Checker) -> None:
                     if first & 0x06:
                         payload_at += 2
                         acknowledgements.append(b"\x40\x02" + body[topic_end:payload_at])
-                    checker.message(body[2:topic_end], body[payload_at:], now_ns)
+                    checker.verify_message(body[2:topic_end], body[payload_at:], now_ns)
                 elif first == 0x90 and body[2] == 0x80:
                     raise SystemExit("checker: the broker rejected the subscription")
             if acknowledgements:
@@ -283,7 +283,7 @@ def main() -> None:
     log = None if arrivals == "-" else open(arrivals, "wb")  # noqa: SIM115  open as long as the process
     checker = Checker(Mode(mode), int(registers), log)
     with socket.create_connection(("127.0.0.1", int(port))) as link:
-        run(link, topic_filter, checker)
+        subscribe_and_verify(link, topic_filter, checker)
 
 
 if __name__ == "__main__":

@@ -53,7 +53,7 @@ GOALS: Final[dict[tuple[str, int], tuple[float, float]]] = {
 Put = Callable[[bytes, bytes], Awaitable[object]]
 
 
-class Measurement(msgspec.Struct, frozen=True):
+class WriteMeasurement(msgspec.Struct, frozen=True):
     """The results of one measurement of one cluster."""
 
     rate: float
@@ -71,11 +71,11 @@ class ClusterUnderTest(Protocol):
         """Connect a client to the leader, and return its write and close functions."""
         ...
 
-    def signal(self, number: signal.Signals) -> None:
+    def signal_members(self, number: signal.Signals) -> None:
         """Send a signal to all members."""
         ...
 
-    def cpu_s(self) -> float:
+    def read_cpu_s(self) -> float:
         """Return the total CPU time of all members."""
         ...
 
@@ -97,22 +97,22 @@ class GatewayCluster:
         """Return the write and close functions of a new client, which finds the leader automatically."""
         client: ClusterClient = await self.members.client().__aenter__()
 
-        async def end() -> None:
+        async def close_client() -> None:
             await client.__aexit__(None, None, None)
 
-        return client.put, end
+        return client.put, close_client
 
-    def signal(self, number: signal.Signals) -> None:
+    def signal_members(self, number: signal.Signals) -> None:
         """Send a signal to all members."""
         for gateway in self.members.gateways.values():
             gateway.running.send_signal(number)
 
-    def cpu_s(self) -> float:
+    def read_cpu_s(self) -> float:
         """Return the total CPU time of all members."""
         return sum(usage_of(gateway.running.pid).cpu_s for gateway in self.members.gateways.values())
 
 
-class Etcd:
+class EtcdCluster:
     """A cluster of Debian's etcd with its default settings."""
 
     name = "etcd"
@@ -146,10 +146,10 @@ class Etcd:
 
     async def connect(self) -> tuple[Put, Callable[[], Awaitable[None]]]:
         """Connect a client to the leader, and return its write and close functions."""
-        client = await self.leader()
+        client = await self.connect_to_leader()
         return client.put, _as_async(client.close)
 
-    async def leader(self) -> EtcdClient:
+    async def connect_to_leader(self) -> EtcdClient:
         """Connect to the leader and set `leader_pid`."""
         deadline = time.monotonic() + 30
         while time.monotonic() < deadline:
@@ -165,17 +165,17 @@ class Etcd:
             await asyncio.sleep(0.1)
         raise RigError(f"etcd has no leader: {self._procs[0].errors}")
 
-    def signal(self, number: signal.Signals) -> None:
+    def signal_members(self, number: signal.Signals) -> None:
         """Send a signal to all members."""
         for proc in self._procs:
             proc.signal(number)
 
-    def cpu_s(self) -> float:
+    def read_cpu_s(self) -> float:
         """Return the total CPU time of all members."""
         return sum(proc.usage().cpu_s for proc in self._procs)
 
 
-def etcd_program() -> str:
+def find_etcd_program() -> str:
     """Return the path of etcd. Raises `RigError`."""
     program = PEERS["etcd"].find()
     if program is None:
@@ -184,13 +184,13 @@ def etcd_program() -> str:
 
 
 def _as_async(close: Callable[[], None]) -> Callable[[], Awaitable[None]]:
-    async def end() -> None:
+    async def close_client() -> None:
         close()
 
-    return end
+    return close_client
 
 
-async def measure(side: ClusterUnderTest, clients: int, seconds: float) -> Measurement:
+async def measure_writes(side: ClusterUnderTest, clients: int, seconds: float) -> WriteMeasurement:
     """Measure a cluster while `clients` clients write back to back for `seconds`."""
     connections = [await side.connect() for _ in range(clients)]
     latencies: list[float] = []
@@ -199,7 +199,7 @@ async def measure(side: ClusterUnderTest, clients: int, seconds: float) -> Measu
     begins = clock() + 0.5  # after a warm-up
     ends = begins + seconds
 
-    async def write(put: Put, key: bytes) -> None:
+    async def write_until_deadline(put: Put, key: bytes) -> None:
         nonlocal done
         while (started := clock()) < ends:
             await put(key, VALUE)
@@ -207,17 +207,19 @@ async def measure(side: ClusterUnderTest, clients: int, seconds: float) -> Measu
             if started >= begins:
                 latencies.append(clock() - started)
 
-    used_s = side.cpu_s() + time.process_time()
-    await asyncio.gather(*(write(put, b"key%d" % number) for number, (put, _) in enumerate(connections)))
-    used_s = side.cpu_s() + time.process_time() - used_s
+    used_s = side.read_cpu_s() + time.process_time()
+    await asyncio.gather(
+        *(write_until_deadline(put, b"key%d" % number) for number, (put, _) in enumerate(connections))
+    )
+    used_s = side.read_cpu_s() + time.process_time() - used_s
     for _, end in connections:
         await end()
     latencies.sort()
     p50_ms, p99_ms = latencies[len(latencies) // 2] * 1e3, latencies[len(latencies) * 99 // 100] * 1e3
-    return Measurement(len(latencies) / seconds, p50_ms, p99_ms, used_s / done * 1e6)
+    return WriteMeasurement(len(latencies) / seconds, p50_ms, p99_ms, used_s / done * 1e6)
 
 
-def sync_rate(folder: Path, seconds: float = 1.0) -> float:
+def measure_sync_rate(folder: Path, seconds: float = 1.0) -> float:
     """Return how many sequential 400-byte appends per second this disk can sync."""
     path = folder / "probe"
     descriptor = os.open(path, os.O_CREAT | os.O_WRONLY | os.O_APPEND)
@@ -238,38 +240,38 @@ def start_clusters(folder: Path, algorithms: tuple[str, ...], stack: ExitStack) 
     for name, algorithm in [("raft", "raft"), *zip(algorithms, algorithms, strict=True)]:
         cluster = GatewayCluster(folder / name, name if algorithms else "gateway", algorithm)
         stack.callback(cluster.members.stop)
-        cluster.signal(signal.SIGSTOP)
+        cluster.signal_members(signal.SIGSTOP)
         sides.append(cluster)
     if not algorithms:
         (folder / "etcd").mkdir()
-        etcd = Etcd(folder / "etcd", cluster.members, etcd_program(), stack)
+        etcd = EtcdCluster(folder / "etcd", cluster.members, find_etcd_program(), stack)
         run(_write_once(etcd))
-        etcd.signal(signal.SIGSTOP)
+        etcd.signal_members(signal.SIGSTOP)
         sides.insert(0, etcd)
 
-    def release() -> None:
+    def resume_clusters() -> None:
         for side in sides:
-            side.signal(signal.SIGCONT)
+            side.signal_members(signal.SIGCONT)
 
-    stack.callback(release)
+    stack.callback(resume_clusters)
     return sides
 
 
-def compare(
+def measure_all_clusters(
     folder: Path, *, algorithms: tuple[str, ...], runs: int, seconds: float, counts: tuple[int, ...]
-) -> dict[str, list[Measurement]]:
+) -> dict[str, list[WriteMeasurement]]:
     """Measure all clusters. Return the results keyed by "name clients", plus the sync rate under "disk"."""
-    windows: dict[str, list[Measurement]] = {}
+    windows: dict[str, list[WriteMeasurement]] = {}
     with ExitStack() as stack:
         sides = start_clusters(folder, algorithms, stack)
         for number in range(runs):
             for clients in counts:
-                windows.setdefault("disk", []).append(Measurement(sync_rate(folder), 0, 0))
+                windows.setdefault("disk", []).append(WriteMeasurement(measure_sync_rate(folder), 0, 0))
                 for side in sides if number % 2 == 0 else sides[::-1]:
-                    side.signal(signal.SIGCONT)
+                    side.signal_members(signal.SIGCONT)
                     time.sleep(SETTLE_S)
-                    window = run(measure(side, clients, seconds))
-                    side.signal(signal.SIGSTOP)
+                    window = run(measure_writes(side, clients, seconds))
+                    side.signal_members(signal.SIGSTOP)
                     windows.setdefault(f"{side.name} {clients}", []).append(window)
                     print(
                         f"run {number + 1}: {side.name:8} {clients:3} clients: {window.rate:7.0f} writes/s, "
@@ -286,14 +288,14 @@ def measure_memory(folder: Path, writes: int) -> list[str]:
     """
     cluster = GatewayCluster(folder, "gateway")
     try:
-        before = [_rss_mb(gateway.running.pid) for gateway in cluster.members.gateways.values()]
+        before = [_read_rss_mb(gateway.running.pid) for gateway in cluster.members.gateways.values()]
         started = time.monotonic()
-        run(_write_all(cluster, writes))
+        run(_write_keys(cluster, writes))
         rate = writes / (time.monotonic() - started)
         lines = [f"{writes:,} writes from {WRITERS} concurrent writers over one connection: {rate:.0f}/s"]
         for number, gateway in cluster.members.gateways.items():
             log = sum(path.stat().st_size for path in (gateway.state / "cluster" / "log").iterdir())
-            after = _rss_mb(gateway.running.pid)
+            after = _read_rss_mb(gateway.running.pid)
             role = "leader" if number == cluster.members.leader() else "follower"
             lines.append(
                 f"  {role:8} {before[number - 1]:4.0f} → {after:4.0f} MB RSS, log {log / 1e6:.0f} MB"
@@ -304,7 +306,7 @@ def measure_memory(folder: Path, writes: int) -> list[str]:
         cluster.members.stop()
 
 
-async def _write_all(cluster: GatewayCluster, writes: int) -> None:
+async def _write_keys(cluster: GatewayCluster, writes: int) -> None:
     left = iter(range(writes))
     async with cluster.members.client() as client:
 
@@ -315,7 +317,7 @@ async def _write_all(cluster: GatewayCluster, writes: int) -> None:
         await asyncio.gather(*(write_loop() for _ in range(WRITERS)))
 
 
-def _rss_mb(pid: int) -> float:
+def _read_rss_mb(pid: int) -> float:
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("VmRSS"))
 
@@ -326,13 +328,13 @@ async def _write_once(side: ClusterUnderTest) -> None:
     await end()
 
 
-def outages(folder: Path, algorithm: str, kills: int) -> list[float]:
+def measure_failovers(folder: Path, algorithm: str, kills: int) -> list[float]:
     """Return the seconds from each SIGKILL of the leader to the next successful write."""
     cluster = GatewayCluster(folder / f"{algorithm}-kills", algorithm, algorithm)
     members = cluster.members
     durations = []
 
-    async def write(number: int) -> float:
+    async def measure_one_failover(number: int) -> float:
         leader = members.leader()
         others = [member for member in members.numbers if member != leader]
         async with members.client(*others) as client:
@@ -346,17 +348,19 @@ def outages(folder: Path, algorithm: str, kills: int) -> list[float]:
 
     try:
         for number in range(kills):
-            durations.append(run(write(number)))
+            durations.append(run(measure_one_failover(number)))
             time.sleep(SETTLE_S)
     finally:
         members.stop()
     return durations
 
 
-def table(windows: dict[str, list[Measurement]], counts: tuple[int, ...], names: tuple[str, ...]) -> str:
+def format_table(
+    windows: dict[str, list[WriteMeasurement]], counts: tuple[int, ...], names: tuple[str, ...]
+) -> str:
     """Format the median results, and their ratios to those of the first cluster in `names`."""
 
-    def median(name: str, field: str) -> float:
+    def compute_median(name: str, field: str) -> float:
         values: list[float] = [getattr(window, field) for window in windows[name]]
         return statistics.median(values)
 
@@ -364,7 +368,7 @@ def table(windows: dict[str, list[Measurement]], counts: tuple[int, ...], names:
     for clients in counts:
         for name in names:
             row, base = f"{name} {clients}", f"{names[0]} {clients}"
-            figures = [median(row, field) for field in ("rate", "p50_ms", "p99_ms", "cpu_us")]
+            figures = [compute_median(row, field) for field in ("rate", "p50_ms", "p99_ms", "cpu_us")]
             line = f"{name + f', {clients} clients':28}{figures[0]:10.0f}{figures[1]:9.2f}{figures[2]:9.2f}"
             line += f"{figures[3]:8.0f}"
             if name != names[0]:
@@ -382,7 +386,7 @@ def table(windows: dict[str, list[Measurement]], counts: tuple[int, ...], names:
                     goal_text = f">= {least:g}" + (f", p50 <= {most:g}" if most < float("inf") else "")
                     line += f"   goal: {goal_text} ({'met' if is_met else 'MISSED'})"
             lines.append(line)
-    lines.append(f"the disk alone: {median('disk', 'rate'):.0f} syncs/s")
+    lines.append(f"the disk alone: {compute_median('disk', 'rate'):.0f} syncs/s")
     return "\n".join(lines)
 
 
@@ -411,16 +415,16 @@ def main() -> int:
         if options.memory:
             print("\n".join(measure_memory(folder / "gateway", options.memory)))
             return 0
-        windows = compare(
+        windows = measure_all_clusters(
             folder, algorithms=algorithms, runs=options.runs, seconds=options.seconds, counts=counts
         )
         for name in ("raft", *algorithms) if options.kills else ():
-            durations = outages(folder, name, options.kills)
+            durations = measure_failovers(folder, name, options.kills)
             median = statistics.median(durations)
             print(f"{name}: {median:.2f} s (at most {max(durations):.2f}) without a leader; election: 1 s")
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    print(table(windows, counts, names))
+    print(format_table(windows, counts, names))
     results = ROOT / "bench" / "results"
     results.mkdir(exist_ok=True)
     path = results / time.strftime("cluster-%Y%m%dT%H%M%SZ.json", time.gmtime())

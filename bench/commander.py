@@ -11,7 +11,7 @@ import time
 
 import msgspec
 
-from bench.checker import packets
+from bench.checker import split_packets
 
 PAUSE_S = 0.02  # pause between commands, so that each hits a different phase of the polling
 REPLY_WAIT_S = 1.0
@@ -26,7 +26,7 @@ class CommandFigures(msgspec.Struct):
     answers_ms: dict[str, list[float]]
 
 
-class Sent(msgspec.Struct):
+class SentCommands(msgspec.Struct):
     """The send time of each command, as (unit, value) → CLOCK_MONOTONIC ns, and the latency of each echo."""
 
     sent_ns: dict[tuple[int, int], int]
@@ -34,7 +34,7 @@ class Sent(msgspec.Struct):
     figures: CommandFigures
 
 
-def drive(mqtt_port: int, *, devices: int, count: int) -> Sent:
+def send_commands(mqtt_port: int, *, devices: int, count: int) -> SentCommands:
     """Send `count` commands with QoS 1 to the devices' set-points in rotation, each with a unique value."""
     sent_ns: dict[tuple[int, int], int] = {}
     answers_ms: dict[str, list[float]] = {}
@@ -46,11 +46,11 @@ def drive(mqtt_port: int, *, devices: int, count: int) -> Sent:
         link.settimeout(PAUSE_S)
         rest = b""
 
-        def listen(until: float) -> None:
+        def receive_replies(until: float) -> None:
             nonlocal rest
             while time.monotonic() < until:
                 try:
-                    received, rest = packets(rest + link.recv(65536))
+                    received, rest = split_packets(rest + link.recv(65536))
                 except TimeoutError:
                     continue
                 for first, body in received:
@@ -58,34 +58,38 @@ def drive(mqtt_port: int, *, devices: int, count: int) -> Sent:
                     if first & 0xF0 == 0x30 and topic == b"echo":
                         echoes_ms.append((time.monotonic_ns() - int(payload)) / 1e6)
                     elif first & 0xF0 == 0x30:
-                        status, number = _status(payload)
+                        status, number = _parse_reply(payload)
                         unit = (number - 1) % devices + 1
                         took_ms = (time.monotonic_ns() - sent_ns[unit, number]) / 1e6
                         answers_ms.setdefault(status, []).append(took_ms)
 
-        listen(time.monotonic() + 0.2)
+        receive_replies(time.monotonic() + 0.2)
         for number in range(1, count + 1):
             unit = (number - 1) % devices + 1
             command = {"id": f"b{number}", "v": number, "t": time.time_ns() // 1_000_000}
             sent_ns[unit, number] = time.monotonic_ns()
-            _publish(link, f"set/dev{unit:03d}/sp".encode(), json.dumps(command).encode(), number=number)
-            listen(time.monotonic() + PAUSE_S)
-            _publish(link, b"echo", str(time.monotonic_ns()).encode(), number=COMMANDS_MAX + number)
-            listen(time.monotonic() + PAUSE_S)
-        listen(time.monotonic() + REPLY_WAIT_S)
+            _send_publish_packet(
+                link, f"set/dev{unit:03d}/sp".encode(), json.dumps(command).encode(), number=number
+            )
+            receive_replies(time.monotonic() + PAUSE_S)
+            _send_publish_packet(
+                link, b"echo", str(time.monotonic_ns()).encode(), number=COMMANDS_MAX + number
+            )
+            receive_replies(time.monotonic() + PAUSE_S)
+        receive_replies(time.monotonic() + REPLY_WAIT_S)
         link.sendall(b"\xe0\0")
     counts = {status: len(latencies) for status, latencies in answers_ms.items()}
     figures = CommandFigures(sent=count, answers=counts, answers_ms=answers_ms)
-    return Sent(sent_ns=sent_ns, echoes_ms=echoes_ms, figures=figures)
+    return SentCommands(sent_ns=sent_ns, echoes_ms=echoes_ms, figures=figures)
 
 
-def _publish(link: socket.socket, topic: bytes, payload: bytes, *, number: int) -> None:
+def _send_publish_packet(link: socket.socket, topic: bytes, payload: bytes, *, number: int) -> None:
     """Send one PUBLISH with QoS 1. It must be shorter than 128 bytes (MQTT 3.1.1 §3.3)."""
     body = len(topic).to_bytes(2) + topic + number.to_bytes(2) + payload
     link.sendall(bytes((0x32, len(body))) + body)
 
 
-def _status(payload: bytes) -> tuple[str, int]:
+def _parse_reply(payload: bytes) -> tuple[str, int]:
     """Return the outcome in a reply and the number of its command."""
     reply = json.loads(payload)
     status = str(next((reply[key] for key in ("status", "result", "outcome", "s") if key in reply), "?"))

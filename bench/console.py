@@ -21,7 +21,7 @@ from websockets.asyncio.client import connect
 
 from bench.formula import Mode
 from bench.rig import Plant, Proc, Programs, RigError, broker, checker, plant, running, wait_for
-from bench.rows import GATEWAY, Figures, Plan, _records, percentiles
+from bench.rows import GATEWAY, Figures, Plan, _read_records, percentiles
 from bench.sites import SiteSpec, Topics, write_site
 from gateway.api.users.store import Role, UserStore
 
@@ -34,7 +34,7 @@ BROWSER_NICENESS = 19  # lowest priority, because real browsers run on other mac
 PASSWORD = "only for this bench"
 
 
-class Browsers:
+class SimulatedBrowsers:
     """Simulated browser tabs that subscribe to every tag and count the bytes and values received."""
 
     def __init__(self, url: str, cookie: str, catalogue: int, count: int) -> None:
@@ -44,7 +44,7 @@ class Browsers:
         self.connected = 0
         self.ended = 0
         self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._thread = threading.Thread(target=self._run_event_loop, daemon=True)
 
     def __enter__(self) -> Self:
         self._thread.start()
@@ -55,14 +55,14 @@ class Browsers:
         self._loop.call_soon_threadsafe(lambda: [task.cancel() for task in asyncio.all_tasks(self._loop)])
         self._thread.join(20)
 
-    def _run(self) -> None:
+    def _run_event_loop(self) -> None:
         os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), BROWSER_NICENESS)
 
-        async def all_of_them() -> None:
+        async def run_all_tabs() -> None:
             await asyncio.gather(*[self._run_tab() for _ in range(self._count)], return_exceptions=True)
 
         try:
-            self._loop.run_until_complete(all_of_them())
+            self._loop.run_until_complete(run_all_tabs())
         except asyncio.CancelledError:
             pass
 
@@ -84,24 +84,24 @@ class Browsers:
 
 
 @contextmanager
-def poller(port: int) -> Iterator[None]:
+def poll_points_in_background(port: int) -> Iterator[None]:
     """Poll `/v1/points?since=` every second for the duration of the context, as an external program would."""
     is_over = threading.Event()
 
-    def poll() -> None:
+    def poll_points() -> None:
         counter = 0
         while not is_over.wait(1.0):
             with urllib.request.urlopen(f"http://127.0.0.1:{port}/v1/points?since={counter}") as reply:
                 counter = json.load(reply)["counter"]
 
-    thread = threading.Thread(target=poll)
+    thread = threading.Thread(target=poll_points)
     thread.start()
     yield
     is_over.set()
     thread.join()
 
 
-def console(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_console(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure one gateway with no browser, one browser, fifty browsers, and a polling program."""
     folder.mkdir(parents=True)
     spec = SiteSpec(
@@ -122,45 +122,49 @@ def console(programs: Programs, folder: Path, plan: Plan) -> Figures:
             wait_for("the first value", lambda: check.counters().points > 0, subject)
             command = [*AS_SERVICE, GATEWAY, "console", "--state", state, "--listen", "127.0.0.1:0"]
             with running("console", command, folder=folder) as pages:
-                return _measure(subject, pages, load, check.arrivals, folder, plan)
+                return _measure_browser_load(subject, pages, load, check.arrivals, folder, plan)
 
 
-def _measure(subject: Proc, pages: Proc, load: Plant, arrivals: Path, folder: Path, plan: Plan) -> Figures:
+def _measure_browser_load(
+    subject: Proc, pages: Proc, load: Plant, arrivals: Path, folder: Path, plan: Plan
+) -> Figures:
     url = wait_for_log_match(folder / "console.err", r"console listens.*?address=(\S+)", pages)
     port = int(wait_for_log_match(folder / "gateway.err", r"status=http://127\.0\.0\.1:(\d+)", subject))
     cookie = log_in(url)
-    page, first_bytes = _first_page(url, cookie)
+    page, first_bytes = _fetch_first_page(url, cookie)
     catalogue = int(page.partition('data-catalogue="')[2].partition('"')[0])
     time.sleep(plan.settle_s)
     window_s = max(plan.window_s, 6.0)
-    with Browsers(url, cookie, catalogue, 1):
+    with SimulatedBrowsers(url, cookie, catalogue, 1):
         time.sleep(2)
-        single = _window(subject, window_s)
+        single = _measure_cpu_window(subject, window_s)
     quiet, with_browsers = [], []
     for _ in range(ROUNDS):  # alternate, so that other load on the machine affects both
-        quiet.append(_window(subject, window_s))
-        with Browsers(url, cookie, catalogue, BROWSERS):
+        quiet.append(_measure_cpu_window(subject, window_s))
+        with SimulatedBrowsers(url, cookie, catalogue, BROWSERS):
             time.sleep(2)
-            with_browsers.append(_window(subject, window_s))
+            with_browsers.append(_measure_cpu_window(subject, window_s))
         time.sleep(1)
     idle = min(quiet, key=lambda window: window.cpu)
-    with Browsers(url, cookie, catalogue, BROWSERS) as many:
+    with SimulatedBrowsers(url, cookie, catalogue, BROWSERS) as many:
         time.sleep(2)
         sent, values = many.bytes, many.values
-        fifty = _window(subject, window_s)
+        fifty = _measure_cpu_window(subject, window_s)
         size = (many.bytes - sent) / max(many.values - values, 1)
         memory_mb = pages.usage().rss_mb
-        console_percent = 100 * _cpu(pages, 3.0)
+        console_percent = 100 * _measure_cpu_share(pages, 3.0)
         began_s = time.monotonic()
         pages.signal(signal.SIGTERM)
         wait_for("the console to exit", lambda: many.ended == BROWSERS)
         stop_s = time.monotonic() - began_s
-    with poller(port):
+    with poll_points_in_background(port):
         time.sleep(2)
-        polled = _window(subject, window_s)
+        polled = _measure_cpu_window(subject, window_s)
     time.sleep(0.5)
     load.counters()
-    p99_ms = [_p99(load.reads_log, arrivals, windows) for windows in (quiet, with_browsers)]
+    p99_ms = [
+        _compute_p99_latency_ms(load.reads_log, arrivals, windows) for windows in (quiet, with_browsers)
+    ]
     browser_cpu = max(single.cpu - idle.cpu, 0.0)
     extra = {
         "fifty x": fifty.cpu / single.cpu,
@@ -183,7 +187,7 @@ def _measure(subject: Proc, pages: Proc, load: Plant, arrivals: Path, folder: Pa
     )
 
 
-class Window(msgspec.Struct, frozen=True):
+class CpuWindow(msgspec.Struct, frozen=True):
     """The gateway's CPU use during one time window."""
 
     begin_ns: int
@@ -191,24 +195,24 @@ class Window(msgspec.Struct, frozen=True):
     cpu: float  # fraction of one core
 
 
-def _window(subject: Proc, seconds: float) -> Window:
+def _measure_cpu_window(subject: Proc, seconds: float) -> CpuWindow:
     before = subject.usage()
     time.sleep(seconds)
     after = subject.usage()
     cpu = (after.cpu_s - before.cpu_s) / ((after.t_ns - before.t_ns) / 1e9)
-    return Window(before.t_ns, after.t_ns, cpu)
+    return CpuWindow(before.t_ns, after.t_ns, cpu)
 
 
-def _cpu(process: Proc, seconds: float) -> float:
-    return _window(process, seconds).cpu
+def _measure_cpu_share(process: Proc, seconds: float) -> float:
+    return _measure_cpu_window(process, seconds).cpu
 
 
-def _p99(reads_log: Path, arrivals: Path, windows: Sequence[Window]) -> float:
+def _compute_p99_latency_ms(reads_log: Path, arrivals: Path, windows: Sequence[CpuWindow]) -> float:
     """Return the p99 latency in ms from device to subscriber, for the values that arrived in `windows`."""
-    read_times = {(unit, read): t_ns for unit, _, read, t_ns in _records(reads_log, "<HHIQ")}
+    read_times = {(unit, read): t_ns for unit, _, read, t_ns in _read_records(reads_log, "<HHIQ")}
     took_ms = [
         (t_ns - read_times[unit, read]) / 1e6
-        for unit, _, read, t_ns in _records(arrivals, "<HHIQ")
+        for unit, _, read, t_ns in _read_records(arrivals, "<HHIQ")
         if (unit, read) in read_times and any(window.begin_ns <= t_ns < window.end_ns for window in windows)
     ]
     return percentiles(took_ms).get("p99", 0.0)
@@ -229,10 +233,10 @@ def log_in(url: str, name: str = "vera") -> str:
         return f"gateway-session={json.load(reply)['secret']}"
 
 
-def _first_page(url: str, cookie: str) -> tuple[str, int]:
+def _fetch_first_page(url: str, cookie: str) -> tuple[str, int]:
     """Return the first page, and the compressed size of everything that a browser loads for it."""
 
-    def load(path: str) -> tuple[str, int]:
+    def fetch_file(path: str) -> tuple[str, int]:
         request = urllib.request.Request(
             f"{url}/{path}", headers={"Cookie": cookie, "Accept-Encoding": "gzip"}
         )
@@ -241,7 +245,7 @@ def _first_page(url: str, cookie: str) -> tuple[str, int]:
             is_packed = reply.headers.get("Content-Encoding") == "gzip"
         return (gzip.decompress(data) if is_packed else data).decode(), len(data)
 
-    page, size = load("")
+    page, size = fetch_file("")
     static_dir = re.search(r'data-static="\./([^"]+)"', page)
     pending = re.findall(r'(?:href|src)="\./(static/[^"]+)"', page)
     seen: set[str] = set()
@@ -250,7 +254,7 @@ def _first_page(url: str, cookie: str) -> tuple[str, int]:
         if path in seen:
             continue
         seen.add(path)
-        text, part = load(path)
+        text, part = fetch_file(path)
         size += part
         if path.endswith(".js") and static_dir is not None:
             folder = path.rpartition("/")[0]

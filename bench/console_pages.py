@@ -38,7 +38,7 @@ devices:
 """
 
 
-def console_pages(programs: Programs, folder: Path) -> Figures:
+def measure_pages(programs: Programs, folder: Path) -> Figures:
     """Measure the consoles of a small and a large site, alternating between them in one browser."""
     program = shutil.which("chromium") or shutil.which("chromium-headless-shell")
     if program is None:
@@ -47,11 +47,11 @@ def console_pages(programs: Programs, folder: Path) -> Figures:
 
     with ExitStack() as parts, sync_playwright() as playwright:
         few, many = (
-            parts.enter_context(_site(programs, folder / name, *size))
+            parts.enter_context(_run_gateway_with_console(programs, folder / name, *size))
             for name, size in (("few", SMALL), ("many", LARGE))
         )
         browser = playwright.chromium.launch(executable_path=program, args=["--no-sandbox", "--disable-gpu"])
-        pages = [_page(browser, url) for url in (few, many)]
+        pages = [_open_logged_in_page(browser, url) for url in (few, many)]
         painted: list[list[float]] = [[], []]
         for _ in range(ROUNDS):
             for page, samples in zip(pages, painted, strict=True):
@@ -60,12 +60,12 @@ def console_pages(programs: Programs, folder: Path) -> Figures:
                     page.wait_for_timeout(10)
                 samples.append(painted_ms)
         rows = pages[1].evaluate("document.querySelectorAll('main tbody tr:not(.device)').length")
-        editor = _page(browser, many)
+        editor = _open_logged_in_page(browser, many)
         editor.goto("configuration")
         editor.wait_for_selector("#verdict:has-text('No errors')")
         editor_kb = editor.evaluate(LOADED) / 1000
         browser.close()
-        trends = {span: _trend_bytes(many, span) / 1000 for span in SPANS}
+        trends = {span: _measure_trend_bytes(many, span) / 1000 for span in SPANS}
     paint_ms = [statistics.median(samples) for samples in painted]
     return Figures(
         row="console pages",
@@ -83,7 +83,7 @@ def console_pages(programs: Programs, folder: Path) -> Figures:
 
 
 @contextmanager
-def _site(programs: Programs, folder: Path, devices: int, tags: int) -> Iterator[str]:
+def _run_gateway_with_console(programs: Programs, folder: Path, devices: int, tags: int) -> Iterator[str]:
     """Run a gateway with its console, and yield the console's URL."""
     site, state = folder / "site", folder / "state"
     site.mkdir(parents=True)
@@ -102,14 +102,14 @@ def _site(programs: Programs, folder: Path, devices: int, tags: int) -> Iterator
                 yield wait_for_log_match(folder / "console.err", r"console listens.*?address=(\S+)", pages)
 
 
-def _page(browser: Any, url: str) -> Any:
+def _open_logged_in_page(browser: Any, url: str) -> Any:
     name, _, secret = log_in(url, "erik").partition("=")
     context = browser.new_context(base_url=url)
     context.add_cookies([{"name": name, "value": secret, "url": url}])
     return context.new_page()
 
 
-def _trend_bytes(url: str, span: str) -> int:
+def _measure_trend_bytes(url: str, span: str) -> int:
     tags = "&".join(f"tag=d{number}/r0" for number in range(1, 9))
     request = urllib.request.Request(f"{url}/api/v1/history?{tags}&from=-{span}&points=2000")
     request.add_header("Cookie", log_in(url, "erik"))

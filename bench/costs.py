@@ -36,7 +36,7 @@ THE_PLANT = "the plant"
 WINDOWS = 4  # multiple of the plan's window: most parts use less than 1 % of a core
 
 
-class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class ConfigPart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """An entry of `parts.yaml`."""
 
     beside: str = ""
@@ -46,7 +46,7 @@ class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     is_apart: bool = False
 
 
-PARTS = msgspec.convert(yaml.safe_load((ROOT / "bench" / "parts.yaml").read_text()), dict[str, Part])
+PARTS = msgspec.convert(yaml.safe_load((ROOT / "bench" / "parts.yaml").read_text()), dict[str, ConfigPart])
 
 
 def merge_config(base: Any, other: Any) -> Any:
@@ -56,18 +56,18 @@ def merge_config(base: Any, other: Any) -> Any:
     return base + [item for item in other if item not in base] if isinstance(base, list) else other
 
 
-def _without(keys: Collection[str], tree: Any) -> Any:
+def _remove_keys(keys: Collection[str], tree: Any) -> Any:
     if not isinstance(tree, dict):
         return tree
-    return {key: _without(keys, value) for key, value in tree.items() if key not in keys}
+    return {key: _remove_keys(keys, value) for key, value in tree.items() if key not in keys}
 
 
-def parts_of(name: str) -> list[Part]:
+def list_parts(name: str) -> list[ConfigPart]:
     """Return the parts that the gateway with this name runs."""
     if name == ALL:
         return [part for part in PARTS.values() if not part.is_apart]
     part = PARTS[name]
-    return [*(parts_of(part.beside) if part.beside else ()), part]
+    return [*(list_parts(part.beside) if part.beside else ()), part]
 
 
 def write_site(name: str, folder: Path, *, broker_port: int) -> Path:
@@ -77,10 +77,10 @@ def write_site(name: str, folder: Path, *, broker_port: int) -> Path:
         shutil.copytree(PLANT, site)
     else:
         config: dict[str, Any] = {"gateway": {"name": folder.name}}
-        for part in parts_of(name):
+        for part in list_parts(name):
             if part.area:
                 area = yaml.safe_load((PLANT / "areas" / f"{part.area}.yaml").read_text())
-                config = merge_config(config, _without({"alarm", "bridge"}, area))
+                config = merge_config(config, _remove_keys({"alarm", "bridge"}, area))
             config = merge_config(config, part.adds)
         site.mkdir(parents=True)
         (site / "gateway.yaml").write_text(yaml.safe_dump(config, sort_keys=False))
@@ -121,7 +121,7 @@ class RunningSite:
             wait_for("good values", self._is_working, *self.processes, self._devices, every_s=0.25)
         except RigError as error:
             raise RigError(f"{name}: {self._last_status}; {error}") from error
-        commands = ["console"] if name == THE_PLANT else [part.command for part in parts_of(name)]
+        commands = ["console"] if name == THE_PLANT else [part.command for part in list_parts(name)]
         for command in filter(None, commands):
             section: Any = loaded.console if command == "console" else loaded.specs[command]
             process = stack.enter_context(
@@ -129,11 +129,11 @@ class RunningSite:
             )
             wait_for(
                 f"{command} to listen",
-                functools.partial(_listens, section.listen.port),
+                functools.partial(_is_listening, section.listen.port),
                 process,
             )
             self.processes.append(process)
-        self.start_s = self.usage()[0]
+        self.start_s = self.read_usage()[0]
 
     def _is_working(self) -> bool:
         try:
@@ -143,12 +143,12 @@ class RunningSite:
         self._last_status = f"{status.points} of {self._read}, {status.health}"
         return status.points.good >= self._read and status.health.ok
 
-    def usage(self) -> tuple[float, float]:
+    def read_usage(self) -> tuple[float, float]:
         """Return the total CPU time and RSS of the site's processes and their children."""
         usages = [usage for process in self.processes for usage in process.usage_with_children()]
         return sum(usage.cpu_s for usage in usages), sum(usage.rss_mb for usage in usages)
 
-    def check(self) -> None:
+    def check_working(self) -> None:
         """Raise `RigError` unless the gateway is doing its work, since an idle gateway would look cheap."""
         self._devices.check()
         status = self._client.status()
@@ -158,12 +158,12 @@ class RunningSite:
             raise RigError(f"{self.name} has delivered no document")
 
 
-def _listens(port: int) -> bool:
+def _is_listening(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def costs(folder: Path, plan: Plan, names: Collection[str] = (*PARTS, ALL, THE_PLANT)) -> Figures:
+def measure_costs(folder: Path, plan: Plan, names: Collection[str] = (*PARTS, ALL, THE_PLANT)) -> Figures:
     """Measure each named configuration and report one line for each."""
     folder.mkdir(parents=True)
     figures = Figures(row="costs", seconds=WINDOWS * plan.window_s)
@@ -174,11 +174,11 @@ def costs(folder: Path, plan: Plan, names: Collection[str] = (*PARTS, ALL, THE_P
             for number, name in enumerate(names)
         ]
         time.sleep(WINDOWS * plan.settle_s)
-        before = [site.usage()[0] for site in sites]
+        before = [site.read_usage()[0] for site in sites]
         time.sleep(figures.seconds)
-        after = [site.usage() for site in sites]
+        after = [site.read_usage() for site in sites]
         for site, before_s, (after_s, memory_mb) in zip(sites, before, after, strict=True):
-            site.check()
+            site.check_working()
             percent = 100 * (after_s - before_s) / figures.seconds
             figures.extra |= {f"{site.name} mb": memory_mb, f"{site.name} percent": percent}
             figures.lines.append(

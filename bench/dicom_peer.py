@@ -22,7 +22,7 @@ from drivers.dicom.tools.simulation import CT, scan
 TITLE: Final = "BENCH"
 
 
-def send(port: int, folder: Path, count: int) -> tuple[int, int]:
+def send_images(port: int, folder: Path, count: int) -> tuple[int, int]:
     """Send `count` distinct images sequentially over one association. Return the start and end times."""
     _config.STORE_SEND_CHUNKED_DATASET = True
     files = []
@@ -46,10 +46,10 @@ def send(port: int, folder: Path, count: int) -> tuple[int, int]:
     return began_ns, ended_ns
 
 
-def store(folder: Path) -> None:
+def run_storage_server(folder: Path) -> None:
     """Store and sync received images in `folder` until terminated."""
 
-    def write(event: evt.Event) -> int:
+    def write_image(event: evt.Event) -> int:
         path = folder / f"{event.request.AffectedSOPInstanceUID}.dcm"
         with path.open("wb") as file:
             file.write(event.encoded_dataset())
@@ -59,7 +59,7 @@ def store(folder: Path) -> None:
 
     ae = AE(ae_title=TITLE)
     ae.add_supported_context(CT, ExplicitVRLittleEndian)
-    server = ae.start_server(("127.0.0.1", 0), block=False, evt_handlers=[(evt.EVT_C_STORE, write)])
+    server = ae.start_server(("127.0.0.1", 0), block=False, evt_handlers=[(evt.EVT_C_STORE, write_image)])
     assert server is not None
     print(server.socket.getsockname()[1], flush=True)
     threading.Event().wait()
@@ -67,6 +67,6 @@ def store(folder: Path) -> None:
 
 if __name__ == "__main__":
     if sys.argv[1] == "send":
-        print(*send(int(sys.argv[2]), Path(sys.argv[3]), int(sys.argv[4])), flush=True)
+        print(*send_images(int(sys.argv[2]), Path(sys.argv[3]), int(sys.argv[4])), flush=True)
     else:
-        store(Path(sys.argv[2]))
+        run_storage_server(Path(sys.argv[2]))

@@ -41,7 +41,7 @@ class MasterResult(msgspec.Struct, frozen=True):
     rss_mb: float
 
 
-def master(folder: Path, plan: Plan) -> Figures:
+def measure_masters(folder: Path, plan: Plan) -> Figures:
     """Measure events/s, CPU per event and memory with 10,000 points, against opendnp3 (C++) and dnp3py.
 
     The other masters pass each value to a callback and confirm on receipt. The gateway can be configured to
@@ -49,11 +49,12 @@ def master(folder: Path, plan: Plan) -> Figures:
     rate because an outstation sends one response at a time.
     """
     figures = Figures(row="dnp3 master")
-    quick = _measure(folder / "received", plan, partial(_gateway, "received"))
+    quick = _measure_master(folder / "received", plan, partial(_prepare_gateway_command, "received"))
     others_by_name = {
-        name: _measure(folder / name, plan, partial(_other, name)) for name in ("opendnp3", "dnp3py")
+        name: _measure_master(folder / name, plan, partial(_build_other_master_command, name))
+        for name in ("opendnp3", "dnp3py")
     }
-    safe = _measure(folder / "committed", plan, partial(_gateway, "committed"))
+    safe = _measure_master(folder / "committed", plan, partial(_prepare_gateway_command, "committed"))
     for name, result in others_by_name.items():
         figures.extra[f"{name} x"] = quick.events_per_s / result.events_per_s
         figures.extra[f"{name} cpu x"] = result.cpu_us / quick.cpu_us
@@ -71,7 +72,9 @@ def master(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _measure(folder: Path, plan: Plan, subject: Callable[[Path, int], list[str | Path]]) -> MasterResult:
+def _measure_master(
+    folder: Path, plan: Plan, subject: Callable[[Path, int], list[str | Path]]
+) -> MasterResult:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     sender = [sys.executable, "-m", "bench.dnp3_station", str(POINTS)]
@@ -90,11 +93,11 @@ def _measure(folder: Path, plan: Plan, subject: Callable[[Path, int], list[str |
     return MasterResult(rate, cpu_s / rate * 1e6, later.rss_mb)
 
 
-def _other(name: str, _folder: Path, port: int) -> list[str | Path]:
+def _build_other_master_command(name: str, _folder: Path, port: int) -> list[str | Path]:
     return [sys.executable, "-m", "bench.dnp3_masters", name, str(port)]
 
 
-def _gateway(acknowledge: str, folder: Path, port: int) -> list[str | Path]:
+def _prepare_gateway_command(acknowledge: str, folder: Path, port: int) -> list[str | Path]:
     tags = "".join(f'      t{number}: {{at: "ai:{number}"}}\n' for number in range(POINTS))
     site = folder / "site"
     site.mkdir()

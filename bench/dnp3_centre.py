@@ -25,7 +25,7 @@ OUTSTATION: Final = 10
 EVERY_S: Final = 0.1
 
 
-class Centre(asyncio.Protocol):
+class MasterConnection(asyncio.Protocol):
     """The master's side of one connection."""
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class Centre(asyncio.Protocol):
         self._transport = transport
         self._channel.on_connect(time.monotonic_ns())
         self._session.submit(requests.enable_unsolicited(), token=self)
-        self._flush()
+        self._send_pending_frames()
 
     def data_received(self, data: bytes) -> None:
         """Count the objects in each response."""
@@ -48,15 +48,17 @@ class Centre(asyncio.Protocol):
                 self.values += sum(len(block.indexes) for block in event.objects)
             elif isinstance(event, ResponseComplete) and event.rejection:
                 raise SystemExit(f"rejected: {event.indications!r}")
-        self._flush()
+        self._send_pending_frames()
 
-    def _flush(self) -> None:
+    def _send_pending_frames(self) -> None:
         self._transport.write(b"".join(self._channel.to_send(time.monotonic_ns())))
 
 
 async def main() -> None:
     """Connect and print the event count until terminated."""
-    _, centre = await asyncio.get_running_loop().create_connection(Centre, "127.0.0.1", int(sys.argv[1]))
+    _, centre = await asyncio.get_running_loop().create_connection(
+        MasterConnection, "127.0.0.1", int(sys.argv[1])
+    )
     while True:
         await asyncio.sleep(EVERY_S)
         line = msgspec.json.encode({"values": centre.values, "t_ns": time.monotonic_ns()})

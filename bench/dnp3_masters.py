@@ -16,7 +16,7 @@ def run_opendnp3(port: int) -> None:
     """Run an opendnp3 master, whose handler is called with the values of each object header."""
     import opendnp3 as dnp3
 
-    class Values(dnp3.ISOEHandler):
+    class Opendnp3EventCounter(dnp3.ISOEHandler):
         """A handler that reads the value, index and time of each event."""
 
         def BeginFragment(self, info: Any) -> None: ...
@@ -29,7 +29,7 @@ def run_opendnp3(port: int) -> None:
                 if event.index < 0 or value.value is None or value.time is None:
                     raise ValueError
 
-    class Application(dnp3.IMasterApplication):
+    class NoOpMasterApplication(dnp3.IMasterApplication):
         """A master application whose callbacks do nothing."""
 
         def OnReceiveIIN(self, iin: Any) -> None: ...
@@ -51,7 +51,7 @@ def run_opendnp3(port: int) -> None:
     )  # fmt: skip
     config = dnp3.MasterStackConfig()
     config.link.LocalAddr, config.link.RemoteAddr = MASTER, STATION
-    values, application = Values(), Application()
+    values, application = Opendnp3EventCounter(), NoOpMasterApplication()
     master = channel.AddMaster("master", values, application, config)
     master.Enable()
     while True:
@@ -62,7 +62,7 @@ def run_dnp3py(port: int) -> None:
     """Run a dnp3py master, which waits for unsolicited responses one at a time."""
     from dnp3.master import DefaultSOEHandler, Master, MasterConfig, MasterTcpRunner
 
-    class Handler(DefaultSOEHandler):
+    class Dnp3pyEventCounter(DefaultSOEHandler):
         """A handler that reads the value, index and time of each event."""
 
         def on_analog_input(self, values: list[Any], info: Any) -> None:  # noqa: ARG002 - library API
@@ -72,7 +72,9 @@ def run_dnp3py(port: int) -> None:
                     raise ValueError
 
     async def main() -> None:
-        master = Master(MasterConfig(address=MASTER, outstation_address=STATION), handler=Handler())
+        master = Master(
+            MasterConfig(address=MASTER, outstation_address=STATION), handler=Dnp3pyEventCounter()
+        )
         async with MasterTcpRunner(master, host="127.0.0.1", port=port) as runner:
             await runner.enable_unsolicited()
             while True:

@@ -14,7 +14,7 @@ EVENTS_MAX = 20_000  # event buffer size; events that do not fit are dropped
 BURST = 100  # changes per point in one update
 
 
-class Commands(dnp3.ICommandHandler):
+class RejectingCommandHandler(dnp3.ICommandHandler):
     """A command handler that rejects all commands."""
 
     def Begin(self) -> None: ...
@@ -27,7 +27,7 @@ class Commands(dnp3.ICommandHandler):
         return dnp3.CommandStatus.NOT_SUPPORTED
 
 
-class Application(dnp3.IOutstationApplication):
+class OutstationApplication(dnp3.IOutstationApplication):
     """An outstation application that records how many events remain unconfirmed."""
 
     def __init__(self) -> None:
@@ -52,7 +52,7 @@ def main() -> None:
     config.outstation.eventBufferConfig = dnp3.EventBufferConfig.AllTypes(EVENTS_MAX)
     config.outstation.params.allowUnsolicited = True
     config.link.LocalAddr, config.link.RemoteAddr = 10, 1
-    commands, application = Commands(), Application()
+    commands, application = RejectingCommandHandler(), OutstationApplication()
     outstation = channel.AddOutstation("outstation", commands, application, config, None)
     outstation.Enable()
     number = 0

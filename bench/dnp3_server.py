@@ -29,7 +29,7 @@ EXPOSE: Final = """\
 """
 
 
-def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_outstation(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure events/s, CPU per event and memory, with a master that only confirms and counts."""
     figures = Figures(row="dnp3 outstation")
     folder = folder / "dnp3-outstation"

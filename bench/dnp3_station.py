@@ -33,7 +33,7 @@ EVERY_S: Final = 0.1
 _WHEN_MS: Final = time.time_ns() // 1_000_000  # an old timestamp would count as a wrong clock
 
 
-class Counts(msgspec.Struct):
+class OutstationTotals(msgspec.Struct):
     """The running totals that the outstation prints."""
 
     port: int = 0
@@ -49,7 +49,7 @@ def encode_frames(fragment: Fragment) -> bytes:
     )
 
 
-def responses(points: int) -> list[bytes]:
+def build_responses(points: int) -> list[bytes]:
     """Build the encoded responses, with events for all points in rotation."""
     encoded = []
     for sequence in range(RESPONSES):
@@ -69,10 +69,10 @@ def responses(points: int) -> list[bytes]:
     return encoded
 
 
-class Station(asyncio.Protocol):
+class OutstationConnection(asyncio.Protocol):
     """The outstation's side of one connection."""
 
-    def __init__(self, counts: Counts, made: list[bytes]) -> None:
+    def __init__(self, counts: OutstationTotals, made: list[bytes]) -> None:
         self._counts, self._responses = counts, made
         self._deframer = Deframer()
         self._next = 0
@@ -106,10 +106,12 @@ class Station(asyncio.Protocol):
             self._transport.write(self._responses[self._next])
 
 
-async def serve(points: int) -> None:
+async def run_outstation(points: int) -> None:
     """Serve masters and print the totals until terminated."""
-    counts, encoded = Counts(), responses(points)
-    server = await asyncio.get_running_loop().create_server(lambda: Station(counts, encoded), "127.0.0.1", 0)
+    counts, encoded = OutstationTotals(), build_responses(points)
+    server = await asyncio.get_running_loop().create_server(
+        lambda: OutstationConnection(counts, encoded), "127.0.0.1", 0
+    )
     counts.port = server.sockets[0].getsockname()[1]
     while True:
         counts.t_ns = time.monotonic_ns()
@@ -118,4 +120,4 @@ async def serve(points: int) -> None:
 
 
 if __name__ == "__main__":
-    run(serve(int(sys.argv[1])))
+    run(run_outstation(int(sys.argv[1])))

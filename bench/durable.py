@@ -28,16 +28,16 @@ GROUP_SIZE = 20
 REPLAY_S = 3.0  # time to observe the replay after the first live value
 
 
-def commits(folder: Path, plan: Plan) -> Figures:
+def measure_commits(folder: Path, plan: Plan) -> Figures:
     """Measure single and group commits, and the CPU time per batch."""
     figures = Figures(row="journal")
     for together in (1, GROUP_SIZE):
-        result = journal.commits(
-            _fresh(folder / f"commits{together}"), together=together, seconds=plan.window_s / 2
+        result = journal.measure_commit_latencies(
+            _recreate_folder(folder / f"commits{together}"), together=together, seconds=plan.window_s / 2
         )
-        figures.lines += journal.lines(result)
+        figures.lines += journal.format_commit_times(result)
         figures.extra[f"ratio {together}"] = result.ratio
-    used = journal.cpu(_fresh(folder / "cpu"))
+    used = journal.measure_batch_cpu(_recreate_folder(folder / "cpu"))
     figures.cpu_us_per_point = used.whole / journal.POINTS
     figures.lines.append(
         f"CPU of a batch of {journal.POINTS} points in {used.size} bytes: {used.append:.2f} us in the loop, "
@@ -46,9 +46,9 @@ def commits(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def replay(folder: Path, _plan: Plan) -> Figures:
+def measure_replay(folder: Path, _plan: Plan) -> Figures:
     """Measure how fast a backlog is turned into ready messages, without sending them."""
-    done = journal.replay(_fresh(folder / "replay"))
+    done = journal.measure_backlog_replay(_recreate_folder(folder / "replay"))
     return Figures(
         row="replay", read_points_per_s=done.points_per_s, points_per_s=done.points_per_s,
         cpu_us_per_point=1e6 / done.points_per_s, wrong=done.wrong,
@@ -56,7 +56,7 @@ def replay(folder: Path, _plan: Plan) -> Figures:
     )  # fmt: skip
 
 
-class Listener:
+class VerifyingSubscriber:
     """An MQTT subscriber that distinguishes live from stored values by their epoch, and verifies each."""
 
     def __init__(self, port: int) -> None:
@@ -87,11 +87,11 @@ class Listener:
             self.client.loop_stop()
 
 
-def start_up(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_start_up(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure the time from `gateway run` to the first live value at a subscriber, with a backlog on disk and
     `live_first`.
     """
-    folder = _fresh(folder / "start-up")
+    folder = _recreate_folder(folder / "start-up")
     size_bytes = BACKLOG_BYTES if plan.window_s > 10 else BACKLOG_BYTES_QUICK
     spec = SiteSpec(
         devices=plan.devices, registers=plan.registers, scan="1s", topics=Topics.DEVICE, in_flight=plan.depth,
@@ -104,8 +104,8 @@ def start_up(programs: Programs, folder: Path, plan: Plan) -> Figures:
     ):  # fmt: skip
         config = write_site(folder / "site", spec, modbus_ports=load.ports, mqtt_port=middle.port)
         print("bench: start-up: writing the backlog …", file=sys.stderr, flush=True)
-        records, epoch = journal.fill(config, folder / "state", size_bytes=size_bytes)
-        listener = Listener(middle.port)
+        records, epoch = journal.write_backlog(config, folder / "state", size_bytes=size_bytes)
+        listener = VerifyingSubscriber(middle.port)
         try:
             if not listener.subscribed.wait(10):
                 raise RigError("the benchmark's listener could not subscribe")
@@ -134,7 +134,7 @@ def start_up(programs: Programs, folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _fresh(folder: Path) -> Path:
+def _recreate_folder(folder: Path) -> Path:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     return folder

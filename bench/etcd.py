@@ -21,17 +21,17 @@ WINDOW: Final = (1 << 31) - 1
 WINDOW_BEGIN: Final = 65_535
 
 
-def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+def encode_frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
     """Encode an HTTP/2 frame (RFC 9113 §4.1)."""
     return struct.pack(">I", len(payload))[1:] + bytes((kind, flags)) + struct.pack(">I", stream) + payload
 
 
-def literal(name: bytes, value: bytes) -> bytes:
+def encode_literal_header(name: bytes, value: bytes) -> bytes:
     """Encode a literal header field with a new name and no Huffman coding (RFC 7541 §6.2.2)."""
     return b"\x00" + bytes((len(name),)) + name + bytes((len(value),)) + value
 
 
-def varint(number: int) -> bytes:
+def encode_varint(number: int) -> bytes:
     """Encode a protobuf varint."""
     encoded = bytearray()
     while number > 0x7F:
@@ -40,11 +40,11 @@ def varint(number: int) -> bytes:
     return bytes((*encoded, number))
 
 
-def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
+def decode_fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
     """Yield (field number, value) for a protobuf message that has only varint and bytes fields."""
     at = 0
 
-    def number() -> int:
+    def read_varint() -> int:
         nonlocal at
         value = shift = 0
         while True:
@@ -56,8 +56,8 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
                 return value
 
     while at < len(data):
-        key = number()
-        size = number()
+        key = read_varint()
+        size = read_varint()
         if key & 7 == 2:
             yield key >> 3, data[at : at + size]
             at += size
@@ -87,37 +87,41 @@ class EtcdClient(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Send the preface, and enlarge the flow-control window so that responses are never held up."""
         self._transport = transport  # type: ignore[assignment]  # uvloop's transports are duck-typed
-        grow = frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", WINDOW - WINDOW_BEGIN))
-        transport.write(PREFACE + frame(SETTINGS, 0, 0, b"") + grow)  # type: ignore[attr-defined]  # as above
+        grow = encode_frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", WINDOW - WINDOW_BEGIN))
+        transport.write(PREFACE + encode_frame(SETTINGS, 0, 0, b"") + grow)  # type: ignore[attr-defined]  # as above
 
     async def put(self, key: bytes, value: bytes) -> None:
         """Write a value with `KV.Put`."""
-        request = b"\x0a" + varint(len(key)) + key + b"\x12" + varint(len(value)) + value
+        request = b"\x0a" + encode_varint(len(key)) + key + b"\x12" + encode_varint(len(value)) + value
         await self.call(b"/etcdserverpb.KV/Put", request)
 
     async def is_leader(self) -> bool:
         """Return whether this member is the leader, according to `Maintenance.Status`."""
-        status = dict(fields(await self.call(b"/etcdserverpb.Maintenance/Status", b"")))
+        status = dict(decode_fields(await self.call(b"/etcdserverpb.Maintenance/Status", b"")))
         header = status[1]
         assert isinstance(header, bytes)
-        return dict(fields(header)).get(2) == status.get(4, 0)
+        return dict(decode_fields(header)).get(2) == status.get(4, 0)
 
     async def call(self, path: bytes, request: bytes) -> bytes:
         """Make a unary call and return the response message."""
         head = self._heads.get(path)
         if head is None:
             # :method POST and :scheme https are in the static table (RFC 7541, appendix A).
-            head = self._heads[path] = b"\x83\x87" + b"".join((
-                literal(b":path", path), literal(b":authority", b"etcd"), literal(b"te", b"trailers"),
-                literal(b"content-type", b"application/grpc"),
-            ))  # fmt: skip
+            head = self._heads[path] = b"\x83\x87" + b"".join(
+                (
+                    encode_literal_header(b":path", path),
+                    encode_literal_header(b":authority", b"etcd"),
+                    encode_literal_header(b"te", b"trailers"),
+                    encode_literal_header(b"content-type", b"application/grpc"),
+                )
+            )
         stream, self._stream = self._stream, self._stream + 2
         self._body = b""
         self._waiting = asyncio.get_running_loop().create_future()
         message = b"\x00" + struct.pack(">I", len(request)) + request
         assert self._transport is not None
         self._transport.write(
-            frame(HEADERS, END_HEADERS, stream, head) + frame(DATA, END_STREAM, stream, message)
+            encode_frame(HEADERS, END_HEADERS, stream, head) + encode_frame(DATA, END_STREAM, stream, message)
         )
         return await self._waiting
 
@@ -137,13 +141,13 @@ class EtcdClient(asyncio.Protocol):
     def _handle_frame(self, kind: int, flags: int, payload: bytes) -> None:
         assert self._transport is not None
         if kind in {SETTINGS, PING} and not flags & ACK:
-            self._transport.write(frame(kind, ACK, 0, payload if kind == PING else b""))
+            self._transport.write(encode_frame(kind, ACK, 0, payload if kind == PING else b""))
         elif kind == DATA:
             self._body += payload
         elif kind == GOAWAY or (kind in {HEADERS, RST_STREAM} and (flags & END_STREAM or kind == RST_STREAM)):
-            self._finish(payload)
+            self._finish_call(payload)
 
-    def _finish(self, trailers: bytes) -> None:
+    def _finish_call(self, trailers: bytes) -> None:
         if self._waiting is not None and not self._waiting.done():
             if self._body:  # an error response has no body
                 self._waiting.set_result(self._body[5:])

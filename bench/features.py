@@ -14,7 +14,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.mqtt.config import MqttUplink
 
 
-def features() -> str:
+def describe_features() -> str:
     """Return the enabled features as one line for the report."""
     spec = SiteSpec(devices=1, registers=1, scan="continuous", topics=Topics.DEVICE, is_writable=True)
     with tempfile.TemporaryDirectory(prefix="gateway-bench-") as folder:

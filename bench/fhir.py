@@ -87,7 +87,7 @@ print(resident_mb() - before)
 CASES: Final = {"Patient": (PATIENT, ""), "Observation": (OBSERVATION, VITAL_SIGNS)}
 
 
-def validation(plan: Plan) -> Figures:
+def measure_validation(plan: Plan) -> Figures:
     """Measure the CPU time per resource, in µs."""
     peer = PEERS["fhir"].find()
     if peer is None:
@@ -110,19 +110,19 @@ def validation(plan: Plan) -> Figures:
     validator = Validator()
     for name, (resource, _profile) in CASES.items():
         figures.wrong += len(validator.examine(resource).faults)
-        gateway_us = min(_us(validator, resource, count) for _ in range(ROUNDS))
+        gateway_us = min(_measure_us_per_resource(validator, resource, count) for _ in range(ROUNDS))
         figures.extra[f"{name} x"] = gateway_us / medplum_us[name]
         figures.lines.append(
             f"{name}: {gateway_us:.0f} us, @medplum/core {medplum_us[name]:.0f} us "
             f"({gateway_us / medplum_us[name]:.2f} x)"
         )
-    added_mb = _memory_mb()
+    added_mb = _measure_memory_mb()
     figures.extra["memory mb"] = added_mb
     figures.lines.append(f"memory for both, with the definitions: {added_mb:.1f} MB more than without FHIR")
     return figures
 
 
-def _memory_mb() -> float:
+def _measure_memory_mb() -> float:
     done = subprocess.run(
         [sys.executable, "-c", MEMORY],
         cwd=ROOT,
@@ -134,7 +134,7 @@ def _memory_mb() -> float:
     return float(done.stdout)
 
 
-def examples(folder: Path, plan: Plan) -> Figures:
+def measure_examples(folder: Path, plan: Plan) -> Figures:
     """Measure the CPU time for the official examples, against a warmed-up HAPI validator.
 
     A short run uses a subset.
@@ -150,7 +150,7 @@ def examples(folder: Path, plan: Plan) -> Figures:
     contents = [file.read_bytes() for file in files]
     for data in contents:
         figures.wrong += any(not finding.is_warning for finding in validate(data).findings)
-    gateway_ms = min(_ms(contents) for _ in range(ROUNDS))
+    gateway_ms = min(_measure_validation_ms(contents) for _ in range(ROUNDS))
     figures.extra["hapi x"] = gateway_ms / hapi_ms
     figures.lines.append(
         f"{len(files)} examples: {gateway_ms:.0f} ms, HAPI's validator {hapi_ms:.0f} ms "
@@ -159,14 +159,14 @@ def examples(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _ms(contents: list[bytes]) -> float:
+def _measure_validation_ms(contents: list[bytes]) -> float:
     started = time.thread_time()
     for data in contents:
         validate(data)
     return (time.thread_time() - started) * 1e3
 
 
-def _us(validator: Validator, resource: dict[str, Any], count: int) -> float:
+def _measure_us_per_resource(validator: Validator, resource: dict[str, Any], count: int) -> float:
     started = time.thread_time()
     for _ in range(count):
         validator.examine(resource)

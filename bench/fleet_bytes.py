@@ -72,17 +72,17 @@ class CountingSource(FolderSource):
         return data
 
 
-def fleet_bytes(folder: Path) -> Figures:
+def measure_update_bytes(folder: Path) -> Figures:
     """Fetch and install each update from a signed repository, and check that the result is
     the new release.
     """
-    libraries = _libraries(folder)
-    new = _release(folder / "new", libraries, NEW_COMMIT, ())
-    olds = {name: _release(folder / name, libraries, *update) for name, update in UPDATES.items()}
-    return measure(folder, olds, new)
+    libraries = _install_libraries(folder)
+    new = _build_release(folder / "new", libraries, NEW_COMMIT, ())
+    olds = {name: _build_release(folder / name, libraries, *update) for name, update in UPDATES.items()}
+    return measure_updates_to_release(folder, olds, new)
 
 
-def measure(folder: Path, olds: dict[str, Path], new: Path) -> Figures:
+def measure_updates_to_release(folder: Path, olds: dict[str, Path], new: Path) -> Figures:
     """Measure the update from each old release to `new`.
 
     The full size is that of a tar at zstd level 19, as in the Debian package, which is smaller than the
@@ -92,20 +92,22 @@ def measure(folder: Path, olds: dict[str, Path], new: Path) -> Figures:
     contents = {name: pack(old, repository.folder) for name, old in olds.items()}
     newest = pack(new, repository.folder, list(contents.values()))
     for name, content in contents.items():
-        _publish(repository, name, content, [name])
+        _publish_release(repository, name, content, [name])
         reset_trust(folder / "gateways" / name / "trust", repository.root)
-        _offer(repository, repository.source, folder / "gateways" / name)
-    _publish(repository, "new", newest, list(olds))
-    full_bytes = len(zstandard.compress(_run("tar", "-c", "--sort=name", "-C", str(new), "."), 19))
+        _verify_offered_manifest(repository, repository.source, folder / "gateways" / name)
+    _publish_release(repository, "new", newest, list(olds))
+    full_bytes = len(zstandard.compress(_run_command("tar", "-c", "--sort=name", "-C", str(new), "."), 19))
     figures = Figures(row="fleet bytes")
     figures.lines.append(
         f"{newest.files:,} files of {newest.size_bytes:,} bytes, full release {full_bytes:,} bytes"
     )
     for name, old in olds.items():
-        gateway_dir, rsync = folder / "gateways" / name, _rsync_bytes(old, new, folder / "rsync")
+        gateway_dir, rsync = folder / "gateways" / name, _measure_rsync_bytes(old, new, folder / "rsync")
         FileStore(gateway_dir / "store").adopt(old)
-        counting_source = _fetch(repository, gateway_dir)
-        output = _run(sys.executable, "-c", INSTALL, str(gateway_dir), data=msgspec.json.encode(newest))
+        counting_source = _fetch_update(repository, gateway_dir)
+        output = _run_command(
+            sys.executable, "-c", INSTALL, str(gateway_dir), data=msgspec.json.encode(newest)
+        )
         peak_kb, cpu_s = map(float, output.split())
         figures.wrong += scan_tree(gateway_dir / "release") != scan_tree(new)
         figures.extra |= {
@@ -120,12 +122,14 @@ def measure(folder: Path, olds: dict[str, Path], new: Path) -> Figures:
     return figures
 
 
-def _publish(repository: SignedRepository, version: str, content: Content, groups: list[str]) -> None:
+def _publish_release(repository: SignedRepository, version: str, content: Content, groups: list[str]) -> None:
     repository.add_manifest(Manifest(kind="release", name="edge-gateway", version=version, content=content))
     repository.publish("release", "edge-gateway", version, to=groups)
 
 
-def _offer(repository: SignedRepository, source: FolderSource, gateway_dir: Path) -> Manifest:
+def _verify_offered_manifest(
+    repository: SignedRepository, source: FolderSource, gateway_dir: Path
+) -> Manifest:
     verified = verify(
         source, gateway_dir / "trust", group=gateway_dir.name, machine="", python="", now_ms=repository.now_ms
     )
@@ -133,13 +137,13 @@ def _offer(repository: SignedRepository, source: FolderSource, gateway_dir: Path
     return verified.offers[0].manifest
 
 
-def _fetch(repository: SignedRepository, gateway_dir: Path) -> CountingSource:
+def _fetch_update(repository: SignedRepository, gateway_dir: Path) -> CountingSource:
     counting_source, inbox, store = (
         CountingSource(repository.folder),
         FolderSource(gateway_dir / "inbox"),
         FileStore(gateway_dir / "store"),
     )
-    manifest = _offer(repository, counting_source, gateway_dir)
+    manifest = _verify_offered_manifest(repository, counting_source, gateway_dir)
     while missing := [
         needed for needed in needed_pieces(manifest, "one", store, inbox) if not has_piece(inbox, needed)
     ]:
@@ -148,14 +152,14 @@ def _fetch(repository: SignedRepository, gateway_dir: Path) -> CountingSource:
     return counting_source
 
 
-def _libraries(folder: Path) -> Path:
+def _install_libraries(folder: Path) -> Path:
     site = folder / "libraries"
-    _pip(site, "--require-hashes", "-r", str(ROOT / "locks" / "package.txt"))
-    _compile(site)
+    _pip_install(site, "--require-hashes", "-r", str(ROOT / "locks" / "package.txt"))
+    _compile_bytecode(site)
     return site
 
 
-def _release(folder: Path, libraries: Path, commit: str, older: tuple[str, ...]) -> Path:
+def _build_release(folder: Path, libraries: Path, commit: str, older: tuple[str, ...]) -> Path:
     site = folder / SITE
     shutil.copytree(libraries, site)
     (folder / "bin").mkdir()
@@ -164,23 +168,23 @@ def _release(folder: Path, libraries: Path, commit: str, older: tuple[str, ...])
         for record in site.glob(f"{requirement.partition('==')[0].replace('-', '_')}-*.dist-info"):
             shutil.rmtree(record)
     if older:
-        _pip(site, "--upgrade", *older)
-    code = _run("git", "-C", str(ROOT), "archive", commit, "gateway", "drivers", "firmware_bridge")
-    _run("tar", "-x", "--no-same-permissions", "-C", str(site), data=code)
-    _compile(site)
+        _pip_install(site, "--upgrade", *older)
+    code = _run_command("git", "-C", str(ROOT), "archive", commit, "gateway", "drivers", "firmware_bridge")
+    _run_command("tar", "-x", "--no-same-permissions", "-C", str(site), data=code)
+    _compile_bytecode(site)
     # The best case for rsync: identical files get identical times, so it need not compare their content.
     for entry in scan_tree(folder).files:
         os.utime(folder / entry.path, (0, int(entry.sha256[:7], 16)))
     return folder
 
 
-def _pip(site: Path, *arguments: str) -> None:
+def _pip_install(site: Path, *arguments: str) -> None:
     options = ("--quiet", "--only-binary=:all:", "--no-compile", "--no-deps", "--target", str(site))
-    _run(sys.executable, "-m", "pip", "install", *options, *arguments)
+    _run_command(sys.executable, "-m", "pip", "install", *options, *arguments)
     shutil.rmtree(site / "bin", ignore_errors=True)  # scripts installed by the libraries
 
 
-def _compile(site: Path) -> None:
+def _compile_bytecode(site: Path) -> None:
     """Compile only the sources that have no bytecode yet, so that identical sources stay identical in every
     release.
     """
@@ -190,24 +194,24 @@ def _compile(site: Path) -> None:
         if not (path.parent / "__pycache__" / f"{path.stem}.{sys.implementation.cache_tag}.pyc").exists()
     ]
     options = ("-q", "-s", str(site), "-p", f"/{SITE}", "--invalidation-mode", "unchecked-hash", "-i", "-")
-    _run(sys.executable, "-m", "compileall", *options, data="\n".join(sources).encode())
+    _run_command(sys.executable, "-m", "compileall", *options, data="\n".join(sources).encode())
 
 
-def _rsync_bytes(old: Path, new: Path, work: Path) -> int:
+def _measure_rsync_bytes(old: Path, new: Path, work: Path) -> int:
     """Return the bytes that rsync transfers in both directions.
 
     Between local folders it needs --no-whole-file to send deltas.
     """
     shutil.copytree(old, work, symlinks=True)
     options = ("-az", "--no-whole-file", "--omit-dir-times", "--delete", "--stats", "--no-human-readable")
-    output = _run("rsync", *options, f"{new}/", f"{work}/").decode()
+    output = _run_command("rsync", *options, f"{new}/", f"{work}/").decode()
     if scan_tree(work) != scan_tree(new):
         raise RigError("rsync did not reproduce the new release")
     shutil.rmtree(work)
     return sum(map(int, re.findall(r"Total bytes (?:sent|received): (\d+)", output)))
 
 
-def _run(*command: str, data: bytes = b"") -> bytes:
+def _run_command(*command: str, data: bytes = b"") -> bytes:
     try:
         environment = os.environ | {"PYTHONHASHSEED": "0"}
         return subprocess.run(command, input=data, capture_output=True, check=True, env=environment).stdout

@@ -40,7 +40,7 @@ CHECK_IN_INTERVAL_S = 900.0  # the default of `fleet: ask`
 TIMESTAMP = "/metadata/timestamp.json"
 
 
-class Gateway(msgspec.Struct, frozen=True):
+class SimulatedGateway(msgspec.Struct, frozen=True):
     """A simulated gateway: its TLS identity and its check-in report."""
 
     context: ssl.SSLContext
@@ -54,12 +54,12 @@ class ServerUnderTest(msgspec.Struct, frozen=True):
     port: int
     takes_reports: bool
 
-    def cpu_ms(self) -> float:
+    def read_cpu_ms(self) -> float:
         """Return the CPU time of all the server's threads. The ticks in /proc/PID/stat are too coarse."""
         threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")
         return sum(int(schedstat.read_text().split()[0]) for schedstat in threads) / 1e6
 
-    def visit(self, gateway: Gateway, files: dict[str, bytes]) -> None:
+    def check_in_and_download(self, gateway: SimulatedGateway, files: dict[str, bytes]) -> None:
         """Open one connection, check in, and download and verify `files`."""
         with closing(http.client.HTTPSConnection("127.0.0.1", self.port, context=gateway.context)) as link:
             if self.takes_reports:
@@ -75,7 +75,7 @@ class ServerUnderTest(msgspec.Struct, frozen=True):
                     raise RigError(f"{path} arrived with the wrong content")
 
 
-def fleet_server(folder: Path) -> Figures:
+def measure_servers(folder: Path) -> Figures:
     """Measure both servers alternately, so that other load on the machine affects both."""
     folder.mkdir(parents=True)
     repository = SignedRepository(folder / "repository")
@@ -86,12 +86,12 @@ def fleet_server(folder: Path) -> Figures:
     update = {
         path: data for path, data in update.items() if path.startswith(("/meta", "/targets", "/pieces"))
     }
-    with _fleet_server(folder, repository.folder) as (fleet, client):
-        gateways = [_gateway(client, f"gw-{number}") for number in range(GATEWAYS)]
-        with _nginx(folder, repository.folder, client.locations.server) as nginx:
-            check_in = _cpu_ms_each(fleet, nginx, gateways, {})
-            updating = _cpu_ms_each(fleet, nginx, gateways, update)
-            idle_ms = _cpu_ms_of(fleet, lambda: time.sleep(IDLE_S)) / IDLE_S
+    with _run_fleet_server(folder, repository.folder) as (fleet, client):
+        gateways = [_build_simulated_gateway(client, f"gw-{number}") for number in range(GATEWAYS)]
+        with _run_nginx(folder, repository.folder, client.locations.server) as nginx:
+            check_in = _measure_cpu_ms_per_gateway(fleet, nginx, gateways, {})
+            updating = _measure_cpu_ms_per_gateway(fleet, nginx, gateways, update)
+            idle_ms = _measure_server_cpu_ms(fleet, lambda: time.sleep(IDLE_S)) / IDLE_S
             rss_mb = fleet.process.usage().rss_mb
     extra = {
         "ask x": check_in[0] / check_in[1],
@@ -105,35 +105,40 @@ def fleet_server(folder: Path) -> Figures:
     return Figures(row="fleet server", rss_mb=rss_mb, extra=extra, lines=lines)
 
 
-def _cpu_ms_each(
-    fleet: ServerUnderTest, nginx: ServerUnderTest, gateways: Sequence[Gateway], files: dict[str, bytes]
+def _measure_cpu_ms_per_gateway(
+    fleet: ServerUnderTest,
+    nginx: ServerUnderTest,
+    gateways: Sequence[SimulatedGateway],
+    files: dict[str, bytes],
 ) -> list[float]:
     """Return the CPU time per gateway for each server, as the median of the rounds."""
 
-    def round_at(side: ServerUnderTest) -> float:
-        return _cpu_ms_of(side, lambda: [side.visit(gateway, files) for gateway in gateways]) / len(gateways)
+    def measure_round(side: ServerUnderTest) -> float:
+        return _measure_server_cpu_ms(
+            side, lambda: [side.check_in_and_download(gateway, files) for gateway in gateways]
+        ) / len(gateways)
 
-    rounds = [(round_at(fleet), round_at(nginx)) for _ in range(ROUNDS)]
+    rounds = [(measure_round(fleet), measure_round(nginx)) for _ in range(ROUNDS)]
     return [statistics.median(side) for side in zip(*rounds, strict=True)]
 
 
-def _cpu_ms_of(side: ServerUnderTest, work: Callable[[], object]) -> float:
-    before_ms = side.cpu_ms()
+def _measure_server_cpu_ms(side: ServerUnderTest, work: Callable[[], object]) -> float:
+    before_ms = side.read_cpu_ms()
     work()
-    return side.cpu_ms() - before_ms
+    return side.read_cpu_ms() - before_ms
 
 
-def _gateway(client: ServerClient, name: str) -> Gateway:
+def _build_simulated_gateway(client: ServerClient, name: str) -> SimulatedGateway:
     installed = tuple(
         Installed(kind=kind, name=kind, version="1.4", since_ms=1_800_000_000_000, tree="ab" * 32)
         for kind in KINDS
     )
     report = Report(gateway=name, group="plants", site=name, machine="aarch64", installed=installed)
-    return Gateway(client_context(client.pair(name)), msgspec.json.encode(report))
+    return SimulatedGateway(client_context(client.pair(name)), msgspec.json.encode(report))
 
 
 @contextmanager
-def _fleet_server(folder: Path, repository: Path) -> Iterator[tuple[ServerUnderTest, ServerClient]]:
+def _run_fleet_server(folder: Path, repository: Path) -> Iterator[tuple[ServerUnderTest, ServerClient]]:
     locations = Locations.from_state_dir(folder / "keeper")
     locations.server.mkdir(parents=True)
     settings = ServerSettings(listen=Address("127.0.0.1", 0), repository=str(repository))
@@ -146,7 +151,7 @@ def _fleet_server(folder: Path, repository: Path) -> Iterator[tuple[ServerUnderT
 
 
 @contextmanager
-def _nginx(folder: Path, repository: Path, keys: Path) -> Iterator[ServerUnderTest]:
+def _run_nginx(folder: Path, repository: Path, keys: Path) -> Iterator[ServerUnderTest]:
     program = PEERS["nginx"].find()
     if program is None:
         raise RigError("nginx is missing: apt-get install nginx-light")

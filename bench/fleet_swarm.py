@@ -41,14 +41,16 @@ class CountingRelay:
         """Relay one connection."""
         self._writers.append(writer)
         far_reader, far_writer = await asyncio.open_connection(LOOPBACK, self._port)
-        await asyncio.gather(self._copy(reader, far_writer), self._copy(far_reader, writer))
+        await asyncio.gather(
+            self._copy_and_count(reader, far_writer), self._copy_and_count(far_reader, writer)
+        )
 
     def close_connections(self) -> None:
         """Close all connections, as the server does with idle ones."""
         while self._writers:
             self._writers.pop().close()
 
-    async def _copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _copy_and_count(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(ConnectionError):
             while data := await reader.read(65_536):
                 self.size_bytes += len(data)
@@ -56,12 +58,12 @@ class CountingRelay:
                 await writer.drain()
 
 
-def fleet_swarm(folder: Path) -> Figures:
+def measure_swarm_update(folder: Path) -> Figures:
     """Measure an update.
 
     Every gateway must get all chunks, and the server must learn that each has kept the update.
     """
-    alone, site = site_bytes(folder / "alone", 1), site_bytes(folder / "site", GATEWAYS)
+    alone, site = measure_site_bytes(folder / "alone", 1), measure_site_bytes(folder / "site", GATEWAYS)
     figures = Figures(row="fleet swarm")
     figures.extra["one gateway x"] = site / alone
     figures.lines.append(
@@ -71,7 +73,7 @@ def fleet_swarm(folder: Path) -> Figures:
     return figures
 
 
-def site_bytes(folder: Path, count: int) -> int:
+def measure_site_bytes(folder: Path, count: int) -> int:
     """Return the bytes transferred from publication until the server knows that all gateways have kept the
     update.
     """
@@ -100,22 +102,22 @@ def site_bytes(folder: Path, count: int) -> int:
         files = {f"library-{number}": noise(UPDATE_BYTES // 10, number) for number in range(10)}
         rollout = server.repository.roll_out("firmware", "board", "2", files)
 
-        def kept_count() -> int | None:
+        def count_kept_updates() -> int | None:
             rollouts = server.send_request("status", FleetView).rollouts
             return next((view.kept for view in rollouts if view.number == rollout.number), None)
 
-        until(lambda: kept_count() is not None, "the server has the roll-out")
+        until(lambda: count_kept_updates() is not None, "the server has the roll-out")
         for gateway in gateways:
             gateway.send_request("notified")
-        _install(gateways, rollout)
-        until(lambda: kept_count() == count, "all gateways have reported", within_s=TIMEOUT_S)
+        _simulate_installers(gateways, rollout)
+        until(lambda: count_kept_updates() == count, "all gateways have reported", within_s=TIMEOUT_S)
         return counter.size_bytes - before_bytes
 
 
-def _install(gateways: list[JoinedGateway], rollout: Rollout) -> None:
+def _simulate_installers(gateways: list[JoinedGateway], rollout: Rollout) -> None:
     waiting = list(gateways)
 
-    def take_requests() -> bool:
+    def consume_install_requests() -> bool:
         for gateway in [candidate for candidate in waiting if candidate.locations.request.exists()]:
             gateway.consume_request()
             gateway.set_installer_phase(rollout, "installing")
@@ -123,7 +125,7 @@ def _install(gateways: list[JoinedGateway], rollout: Rollout) -> None:
         time.sleep(0.1)
         return not waiting
 
-    until(take_requests, "all gateways have requested the installation", within_s=TIMEOUT_S)
+    until(consume_install_requests, "all gateways have requested the installation", within_s=TIMEOUT_S)
     for gateway in gateways:
         gateway.await_update(rollout, "installing")
     time.sleep(1)  # let the gateways report it

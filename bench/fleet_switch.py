@@ -32,7 +32,7 @@ for _ in range(2):
 """
 
 
-def fleet_switch(folder: Path) -> Figures:
+def measure_release_switch(folder: Path) -> Figures:
     """Build the Debian package, then run the measurement."""
     if os.geteuid() != 0 or machine.missing():
         raise RigError(
@@ -40,23 +40,25 @@ def fleet_switch(folder: Path) -> Figures:
         )
     subprocess.run([ROOT / "script/package", "--fast", "--output", folder], check=True, capture_output=True)
     try:
-        return measure(next(folder.glob("*.deb")))
+        return measure_data_gaps(next(folder.glob("*.deb")))
     except AssertionError as error:
         raise RigError(str(error)) from error
 
 
-def measure(package: Path) -> Figures:
+def measure_data_gaps(package: Path) -> Figures:
     """Measure the median gaps, alternating between restarts and switches."""
     with running_site(package) as site:
         # A container has its own boot id, which hardened units do not see. The launcher would treat every
         # start as the first after a boot.
         site.machine.run("umount", "/proc/sys/kernel/random/boot_id")
         site.install()
-        alone_s = statistics.median(_restart_s(site) for _ in range(RUNS))
+        alone_s = statistics.median(_measure_restart_gap_s(site) for _ in range(RUNS))
         site.pairs()
         site.add_release("")
-        _restart_s(site)  # from here on all units run a release
-        rounds = [(_switch_s(site, str(2 + run)), _restart_s(site)) for run in range(RUNS)]
+        _measure_restart_gap_s(site)  # from here on all units run a release
+        rounds = [
+            (_measure_switch_gap_s(site, str(2 + run)), _measure_restart_gap_s(site)) for run in range(RUNS)
+        ]
         full_s, later_s = map(float, site.machine.run("python3", "-IB", "-c", VERIFY).split())
     switch_s, restart_s = (statistics.median(times) for times in zip(*rounds, strict=True))
     figures = Figures(row="fleet switch")
@@ -69,7 +71,7 @@ def measure(package: Path) -> Figures:
     return figures
 
 
-def _restart_s(site: Site) -> float:
+def _measure_restart_gap_s(site: Site) -> float:
     site.wait_for_values()
     since = len(site.received())
     site.machine.run("systemctl", "restart", "edge-gateway")
@@ -77,7 +79,7 @@ def _restart_s(site: Site) -> float:
     return site.longest_gap_s(since)
 
 
-def _switch_s(site: Site, version: str) -> float:
+def _measure_switch_gap_s(site: Site, version: str) -> float:
     site.add_release(version)
     since = len(site.received())
     site.outcome(site.publish(version, watch_s=8), "kept")

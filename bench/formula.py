@@ -42,36 +42,36 @@ class Mode(enum.Enum):
     TENTH = "tenth"
 
 
-def version_at(position: int, *, unit: int, residue: int = 0) -> int:
+def compute_version_at(position: int, *, unit: int, residue: int = 0) -> int:
     """Return the read (mode all) or version (mode tenth) whose slice starts at this position,
     modulo MODULUS.
     """
     return (position - unit * UNIT_STEP - residue * RESIDUE_STEP) * _UNDO_READ % MODULUS
 
 
-def position_of(version: int, *, unit: int, residue: int = 0) -> int:
+def compute_position(version: int, *, unit: int, residue: int = 0) -> int:
     """Return the position in the series at which the slice of a read or version starts."""
     return (unit * UNIT_STEP + residue * RESIDUE_STEP + version * READ_STEP) % MODULUS
 
 
-def version_of(read: int, residue: int) -> int:
+def compute_version_in_read(read: int, residue: int) -> int:
     """Return the version of a residue in the given read (mode tenth)."""
     return (read + RESIDUES - residue) // RESIDUES
 
 
-def read_of(version: int, residue: int) -> int:
+def compute_first_read(version: int, residue: int) -> int:
     """Return the first read that has this version of a residue (mode tenth)."""
     return version * RESIDUES - RESIDUES + residue
 
 
-def registers_of(read: int, *, unit: int, count: int, mode: Mode) -> list[int]:
+def compute_registers(read: int, *, unit: int, count: int, mode: Mode) -> list[int]:
     """Return the register values of the given read of a unit."""
     if mode is Mode.ALL:
-        position = position_of(read, unit=unit)
+        position = compute_position(read, unit=unit)
         return list(SERIES[position : position + count])
     registers = [0] * count
     for residue in range(min(RESIDUES, count)):
-        position = position_of(version_of(read, residue), unit=unit, residue=residue)
+        position = compute_position(compute_version_in_read(read, residue), unit=unit, residue=residue)
         addresses = range(residue, count, RESIDUES)
         registers[residue::RESIDUES] = SERIES[position : position + len(addresses)]
     return registers

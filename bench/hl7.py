@@ -23,7 +23,7 @@ from bench.hl7_senders import HEAD
 from bench.iec104_server import REGISTERS, write_site_config
 from bench.rig import READY_S, Proc, Programs, RigError, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
-from bench.scan_periods import Span, scan_periods
+from bench.scan_periods import TimeSpan, compute_scan_periods
 from drivers.hl7.documents import KIND
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.peer_programs import PEER
@@ -59,29 +59,29 @@ scan: {{flat: SCAN}}
 """
 
 
-def reading(plan: Plan) -> Figures:
+def measure_parsing(plan: Plan) -> Figures:
     """Measure the CPU time in µs to parse a message and extract five fields."""
     figures = Figures(row="hl7 reading")
     data = (HEAD % 1)[1:] + RESULTS
     text = data.decode()
     selects = [KIND.select(field_path) for field_path in READ]
 
-    def with_gateway() -> list[str]:
+    def parse_with_gateway() -> list[str]:
         (part,) = KIND.parts(data, "")
         return [str(select(part)) for select in selects]
 
-    def with_hl7() -> list[str]:
+    def parse_with_hl7() -> list[str]:
         message = hl7.parse(text)
         return [
             str(message[f"{field_path[:3]}.F{field_path[4:].replace('.', '.R1.C')}"]) for field_path in READ
         ]
 
-    figures.wrong = int(with_gateway() != with_hl7())
+    figures.wrong = int(parse_with_gateway() != parse_with_hl7())
     count = 2000 if plan.window_s > 10 else 500
     our_us, their_us = float("inf"), float("inf")
     for _ in range(ROUNDS):  # alternate, so that a busy machine slows both equally
-        our_us = min(our_us, _us(with_gateway, count))
-        their_us = min(their_us, _us(with_hl7, count // 50))
+        our_us = min(our_us, _measure_us_per_call(parse_with_gateway, count))
+        their_us = min(their_us, _measure_us_per_call(parse_with_hl7, count // 50))
     figures.extra = {"reading us": our_us, "reading x": their_us / our_us}
     figures.lines.append(
         f"{len(data):,} bytes, {len(READ)} fields: {our_us:.0f} us, hl7 {their_us:,.0f} us "
@@ -90,14 +90,14 @@ def reading(plan: Plan) -> Figures:
     return figures
 
 
-def _us(work: Callable[[], object], count: int) -> float:
+def _measure_us_per_call(work: Callable[[], object], count: int) -> float:
     started = time.thread_time()
     for _ in range(count):
         work()
     return (time.thread_time() - started) * 1e6 / count
 
 
-def source(folder: Path, plan: Plan) -> Figures:
+def measure_receiving(folder: Path, plan: Plan) -> Figures:
     """Measure messages/s and CPU per message, with 50 senders that each wait for the acknowledgement."""
     if PEERS["hl7-node"].find() is None:
         raise RigError("@medplum/hl7 is missing: script/setup --test installs it, with node and npm")
@@ -179,7 +179,7 @@ def measure_polling_jitter(programs: Programs, folder: Path, plan: Plan) -> Figu
     senders_command: list[str | Path] = [
         sys.executable, "-m", "bench.hl7_senders", str(port), "4", str(MESSAGES_PER_S)
     ]  # fmt: skip
-    spans: dict[bool, list[Span]] = {False: [], True: []}
+    spans: dict[bool, list[TimeSpan]] = {False: [], True: []}
     count, seconds = 0, 0.0
     with plant(
         programs, folder, mode=Mode.ALL, units=DEVICES, registers=REGISTERS, ports=1, logs_reads=True
@@ -194,22 +194,22 @@ def measure_polling_jitter(programs: Programs, folder: Path, plan: Plan) -> Figu
             wait_for("values", lambda: load.counters()["registers"] > 0, subject, load.proc)
             time.sleep(plan.settle_s)
             for _ in range(REPETITIONS):  # alternate, so that a busy machine slows both equally
-                spans[False].append(_span(plan))
+                spans[False].append(_sleep_for_window(plan))
                 with running("senders", senders_command, folder=folder) as senders:
                     first = senders.json_line()
-                    spans[True].append(span := _span(plan))
+                    spans[True].append(span := _sleep_for_window(plan))
                     last = senders.json_line()
                 figures.wrong += last["wrong"]
                 count += last["answered"] - first["answered"]
                 seconds += (span.until_ns - span.since_ns) / 1e9
             load.counters()  # flushes its log
-            alone, busy = (scan_periods(load.reads_log, spans[is_busy]) for is_busy in (False, True))
+            alone, busy = (compute_scan_periods(load.reads_log, spans[is_busy]) for is_busy in (False, True))
     figures.extra = busy.ratios_to(alone)
     figures.lines.append(f"scan period {alone}; with {count / seconds:.0f} messages/s: {busy}")
     return figures
 
 
-def _span(plan: Plan) -> Span:
+def _sleep_for_window(plan: Plan) -> TimeSpan:
     began_ns = time.monotonic_ns()
     time.sleep(plan.window_s / REPETITIONS)
-    return Span(began_ns, time.monotonic_ns())
+    return TimeSpan(began_ns, time.monotonic_ns())

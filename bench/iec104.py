@@ -34,14 +34,14 @@ devices:
 """
 
 
-class Load(msgspec.Struct, frozen=True):
+class TrafficPattern(msgspec.Struct, frozen=True):
     """The traffic pattern that the station sends."""
 
     packed: int  # values per ASDU
     points: int
 
 
-class Received(msgspec.Struct, frozen=True):
+class ClientResult(msgspec.Struct, frozen=True):
     """The value rate, CPU time and memory of one client."""
 
     values_per_s: float
@@ -49,7 +49,7 @@ class Received(msgspec.Struct, frozen=True):
     rss_mb: float
 
 
-def client(folder: Path, plan: Plan) -> Figures:
+def measure_clients(folder: Path, plan: Plan) -> Figures:
     """Measure values/s, CPU per value and memory, against c104 with the same sender.
 
     c104 acknowledges on receipt, and the gateway can be configured to do the same. By default it acknowledges
@@ -57,10 +57,14 @@ def client(folder: Path, plan: Plan) -> Figures:
     """
     figures = Figures(row="iec104 client")
     for name, packed, points in (("single", 1, FEW), ("single 10k", 1, POINTS), ("packed", PACKED, POINTS)):
-        load = Load(packed, points)
-        c104 = _measure(folder / f"c104-{name}", plan, load, _c104)
-        quick = _measure(folder / f"received-{name}", plan, load, partial(_gateway, "received"))
-        safe = _measure(folder / f"committed-{name}", plan, load, partial(_gateway, "committed"))
+        load = TrafficPattern(packed, points)
+        c104 = _measure_client(folder / f"c104-{name}", plan, load, _build_c104_command)
+        quick = _measure_client(
+            folder / f"received-{name}", plan, load, partial(_prepare_gateway_command, "received")
+        )
+        safe = _measure_client(
+            folder / f"committed-{name}", plan, load, partial(_prepare_gateway_command, "committed")
+        )
         figures.extra[f"{name} x"] = quick.values_per_s / c104.values_per_s
         figures.extra[f"{name} cpu x"] = c104.cpu_us / quick.cpu_us
         figures.extra[f"{name} safe x"] = safe.values_per_s / c104.values_per_s
@@ -73,16 +77,16 @@ def client(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _measure(
-    folder: Path, plan: Plan, load: Load, subject: Callable[[Path, int, int], list[str | Path]]
-) -> Received:
+def _measure_client(
+    folder: Path, plan: Plan, load: TrafficPattern, subject: Callable[[Path, int, int], list[str | Path]]
+) -> ClientResult:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     sender = [sys.executable, "-m", "bench.iec104_station", str(load.points), str(load.packed)]
     with running("station", sender, folder=folder) as station:
         port = station.json_line()["port"]
         with running("subject", subject(folder, port, load.points), folder=folder) as client:
-            counts = _counter(station, client, is_counting=subject is _c104)
+            counts = _make_count_reader(station, client, is_counting=subject is _build_c104_command)
             wait_for("the first values", lambda: counts()[0] > 0, station, client)
             time.sleep(plan.settle_s)
             usage, (before, began_ns) = client.usage(), counts()
@@ -92,10 +96,10 @@ def _measure(
     if not rate:
         raise RigError(f"no value in {plan.window_s:g} s: {client.errors}")
     cpu_s = (later.cpu_s - usage.cpu_s) / (later.t_ns - usage.t_ns) * 1e9
-    return Received(rate, cpu_s / rate * 1e6, later.rss_mb)
+    return ClientResult(rate, cpu_s / rate * 1e6, later.rss_mb)
 
 
-def _counter(station: Proc, client: Proc, *, is_counting: bool) -> Callable[[], tuple[int, int]]:
+def _make_count_reader(station: Proc, client: Proc, *, is_counting: bool) -> Callable[[], tuple[int, int]]:
     """Return a function that gives the value count and its time.
 
     c104 acknowledges before its callback has run, so its own count is used instead of the station's.
@@ -105,11 +109,11 @@ def _counter(station: Proc, client: Proc, *, is_counting: bool) -> Callable[[], 
     return lambda: (station.json_line()["acknowledged"], station.json_line()["t_ns"])
 
 
-def _c104(_folder: Path, port: int, _points: int) -> list[str | Path]:
+def _build_c104_command(_folder: Path, port: int, _points: int) -> list[str | Path]:
     return [sys.executable, "-m", "bench.iec104_c104", str(port)]
 
 
-def _gateway(acknowledge: str, folder: Path, port: int, points: int) -> list[str | Path]:
+def _prepare_gateway_command(acknowledge: str, folder: Path, port: int, points: int) -> list[str | Path]:
     tags = "".join(f"      t{number}: {{at: {number}, type: float}}\n" for number in range(1, points + 1))
     site = folder / "site"
     site.mkdir()

@@ -22,7 +22,7 @@ STARTDT: Final = bytes((0x68, 4, 0x07, 0, 0, 0))
 _CONFIRMED: Final = {0x43: 0x83}  # TESTFR
 
 
-class Centre(asyncio.Protocol):
+class ControlCentreConnection(asyncio.Protocol):
     """The control centre's side of one connection."""
 
     def __init__(self) -> None:
@@ -54,7 +54,9 @@ class Centre(asyncio.Protocol):
 
 async def main() -> None:
     """Connect and print the object count until terminated."""
-    _, centre = await asyncio.get_running_loop().create_connection(Centre, "127.0.0.1", int(sys.argv[1]))
+    _, centre = await asyncio.get_running_loop().create_connection(
+        ControlCentreConnection, "127.0.0.1", int(sys.argv[1])
+    )
     while True:
         await asyncio.sleep(EVERY_S)
         line = msgspec.json.encode({"values": centre.values, "t_ns": time.monotonic_ns()})

@@ -36,7 +36,7 @@ EXPOSE: Final = """\
 """
 
 
-def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_server(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure events/s, CPU per event and memory, with a control centre that only counts."""
     figures = Figures(row="iec104 server")
     folder = folder / "iec104-server"
@@ -93,7 +93,7 @@ def measure_event_rate(
 
     `module` is the client that counts the events.
     """
-    wait_for("the server", lambda: _listens(port), subject)
+    wait_for("the server", lambda: _is_listening(port), subject)
     with running("centre", [sys.executable, "-m", module, str(port)], folder=folder) as centre:
         wait_for("the first events", lambda: centre.json_line()["values"] > 0, subject, centre)
         time.sleep(plan.settle_s)
@@ -105,7 +105,7 @@ def measure_event_rate(
     return rate, cpu_s / rate * 1e6 if rate else 0.0, used_then.rss_mb
 
 
-def _listens(port: int) -> bool:
+def _is_listening(port: int) -> bool:
     with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=5):
         return True
     return False

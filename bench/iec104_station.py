@@ -26,7 +26,7 @@ _INTERROGATION: Final = 100
 _CONFIRMED: Final = {0x07: 0x0B, 0x13: 0x23, 0x43: 0x83}  # STARTDT, STOPDT, TESTFR
 
 
-class Counts(msgspec.Struct):
+class StationTotals(msgspec.Struct):
     """The running totals that the station prints."""
 
     port: int = 0
@@ -35,7 +35,7 @@ class Counts(msgspec.Struct):
     t_ns: int = 0
 
 
-def asdus(points: int, packed: int) -> list[bytes]:
+def build_asdus(points: int, packed: int) -> list[bytes]:
     """Build ASDUs that cover all points.
 
     They are built in advance so that the sender is not the bottleneck.
@@ -47,15 +47,15 @@ def asdus(points: int, packed: int) -> list[bytes]:
     return encoded
 
 
-class Station(asyncio.Protocol):
+class StationConnection(asyncio.Protocol):
     """The station's side of one connection."""
 
-    def __init__(self, counts: Counts, points: int, packed: int) -> None:
+    def __init__(self, counts: StationTotals, points: int, packed: int) -> None:
         self._counts, self._packed = counts, packed
         self._rest = b""
         self._sent = self._confirmed = self._received = 0
         self._next = 0  # index of the next ASDU; wraps around
-        self._asdus = asdus(points, packed)
+        self._asdus = build_asdus(points, packed)
         self._started = False
 
     def connection_made(self, transport: Any) -> None:
@@ -71,7 +71,7 @@ class Station(asyncio.Protocol):
             self._handle_frame(frame)
         self._rest = data
         if self._started:
-            self._send()
+            self._fill_send_window()
 
     def _handle_frame(self, frame: bytes) -> None:
         control = frame[2]
@@ -87,12 +87,12 @@ class Station(asyncio.Protocol):
             self._received += 1
             asdu = bytearray(frame[6:])
             asdu[2] = 7
-            self._frame(bytes(asdu))
+            self._send_asdu(bytes(asdu))
             if asdu[0] == _INTERROGATION:
                 asdu[2] = 10
-                self._frame(bytes(asdu))
+                self._send_asdu(bytes(asdu))
 
-    def _send(self) -> None:
+    def _fill_send_window(self) -> None:
         out, asdus, received = [], self._asdus, self._received % 32768 << 1
         for _ in range(K - (self._sent - self._confirmed) % 32768):
             asdu = asdus[self._next]
@@ -103,7 +103,7 @@ class Station(asyncio.Protocol):
         if out:
             self._transport.write(b"".join(out))
 
-    def _frame(self, asdu: bytes) -> None:
+    def _send_asdu(self, asdu: bytes) -> None:
         self._transport.write(self._encode_frame(asdu))
 
     def _encode_frame(self, asdu: bytes) -> bytes:
@@ -112,11 +112,11 @@ class Station(asyncio.Protocol):
         return _HEAD(0x68, 4 + len(asdu), sent << 1, received << 1) + asdu
 
 
-async def serve(points: int, packed: int) -> None:
+async def run_station(points: int, packed: int) -> None:
     """Serve clients and print the totals until terminated."""
-    counts = Counts()
+    counts = StationTotals()
     server = await asyncio.get_running_loop().create_server(
-        lambda: Station(counts, points, packed), "127.0.0.1", 0
+        lambda: StationConnection(counts, points, packed), "127.0.0.1", 0
     )
     counts.port = server.sockets[0].getsockname()[1]
     while True:
@@ -126,4 +126,4 @@ async def serve(points: int, packed: int) -> None:
 
 
 if __name__ == "__main__":
-    run(serve(int(sys.argv[1]), int(sys.argv[2])))
+    run(run_station(int(sys.argv[1]), int(sys.argv[2])))

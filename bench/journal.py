@@ -22,7 +22,7 @@ from typing import Any
 
 import msgspec
 
-from bench.formula import POSITION, SERIES, Mode, registers_of
+from bench.formula import POSITION, SERIES, Mode, compute_registers
 from bench.sites import SiteSpec, Topics, write_site
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
@@ -63,10 +63,10 @@ class CommitTimes(msgspec.Struct, frozen=True):
     @property
     def ratio(self) -> float:
         """The median time of the journal divided by that of the raw disk, for consecutive groups."""
-        return percentile(self.stream_ours, 0.5) / percentile(self.stream_bare, 0.5)
+        return compute_percentile(self.stream_ours, 0.5) / compute_percentile(self.stream_bare, 0.5)
 
 
-class Cpu(msgspec.Struct, frozen=True):
+class BatchCpuTimes(msgspec.Struct, frozen=True):
     """The CPU time in µs per batch of 100 points. `size` is the encoded size in bytes."""
 
     size: int
@@ -77,7 +77,7 @@ class Cpu(msgspec.Struct, frozen=True):
     read: float
 
 
-class Replayed(msgspec.Struct, frozen=True):
+class ReplayResult(msgspec.Struct, frozen=True):
     """The result of replaying a backlog from segments to ready messages, each acknowledged immediately."""
 
     points: int
@@ -90,22 +90,24 @@ class Replayed(msgspec.Struct, frozen=True):
         return self.points / self.cpu_s
 
 
-def percentile(samples: Sequence[float], share: float) -> float:
+def compute_percentile(samples: Sequence[float], share: float) -> float:
     """Return a percentile by the nearest-rank method."""
     return sorted(samples)[min(len(samples) - 1, int(len(samples) * share))]
 
 
-def site(folder: Path, **changes: Any) -> Compiled:
+def write_and_compile_site(folder: Path, **changes: Any) -> Compiled:
     """Write and compile the site configuration that the benchmarks use."""
     spec = SiteSpec(devices=UNITS, registers=POINTS, scan="continuous", topics=Topics.DEVICE, **changes)
     return compile_site(load(write_site(folder, spec, modbus_ports=[1502], mqtt_port=1883), kinds()))
 
 
-def scans(layouts: Sequence[Layout], epoch: int, count: int, *, first_seq: int = 1) -> Iterator[Batch]:
+def generate_batches(
+    layouts: Sequence[Layout], epoch: int, count: int, *, first_seq: int = 1
+) -> Iterator[Batch]:
     """Yield batches as the plant would have served them, one unit after another."""
     by_unit = {int(layout.device[3:]): layout for layout in layouts if layout.scan == "flat"}
     registers = {
-        (unit, read): tuple(registers_of(read, unit=unit, count=POINTS, mode=Mode.ALL))
+        (unit, read): tuple(compute_registers(read, unit=unit, count=POINTS, mode=Mode.ALL))
         for unit in by_unit
         for read in range(1, READS + 1)
     }
@@ -135,7 +137,7 @@ def open_journal(folder: Path, **settings: Any) -> Iterator[tuple[Journal, Curso
     Yield it with the cursor of the site's rule, its callback queue and the compiled site.
     """
     calls: Calls = queue.SimpleQueue()
-    compiled = site(folder / "site")
+    compiled = write_and_compile_site(folder / "site")
     (rule,) = compiled.site.publish
     journal = Journal(
         folder / "journal", filesystem=RealFileSystem(), lanes=(N,), settings=JournalSettings(**settings),
@@ -153,14 +155,14 @@ def open_journal(folder: Path, **settings: Any) -> Iterator[tuple[Journal, Curso
         journal.close()
 
 
-def commits(folder: Path, *, together: int, seconds: float) -> CommitTimes:
+def measure_commit_latencies(folder: Path, *, together: int, seconds: float) -> CommitTimes:
     """Measure commit latencies, alternating between the variants because other disk activity varies by the
     second.
     """
     times = CommitTimes(together, [], [], [], [], [])
     with open_journal(folder, commit_interval_ms=0) as (store, cursor, calls, compiled):
         stream = cursor.name
-        ready = list(scans(compiled.layouts, store.epoch, together))
+        ready = list(generate_batches(compiled.layouts, store.epoch, together))
         bodies = [codec.encode_batch(batch, b"abcd") for batch in ready]
         data = os.urandom(sum(len(body) + 36 for body in bodies))
         descriptor = os.open(folder / "bare", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
@@ -212,10 +214,10 @@ def commits(folder: Path, *, together: int, seconds: float) -> CommitTimes:
     return times
 
 
-def cpu(folder: Path, *, count: int = 20_000) -> Cpu:
+def measure_batch_cpu(folder: Path, *, count: int = 20_000) -> BatchCpuTimes:
     """Measure the CPU time to append, encode, write, sync, acknowledge and read back a batch."""
     with open_journal(folder, buffer_bytes_max=1 << 30) as (store, cursor, calls, compiled):
-        batches = list(scans(compiled.layouts, store.epoch, count))
+        batches = list(generate_batches(compiled.layouts, store.epoch, count))
         owner, process_start = time.thread_time(), time.process_time()
         for batch in batches:
             receipt = store.append(batch, lane=N, stream=cursor.name)
@@ -242,7 +244,7 @@ def cpu(folder: Path, *, count: int = 20_000) -> Cpu:
             codec.decode_batch(entry, layout)
         decode_s = time.process_time() - start
     a_batch = [seconds / count * 1e6 for seconds in (append_s, whole_s, encode_s, decode_s, read_s)]
-    return Cpu(len(bodies[0]), *a_batch)
+    return BatchCpuTimes(len(bodies[0]), *a_batch)
 
 
 class _InlineWorker:
@@ -259,12 +261,12 @@ class _InlineWorker:
             done(result)
 
 
-def replay(folder: Path, *, count: int = 20_000) -> Replayed:
+def measure_backlog_replay(folder: Path, *, count: int = 20_000) -> ReplayResult:
     """Replay a backlog through the real journal, outbox, translation and cursor, acknowledging every entry
     without an uplink.
     """
     with open_journal(folder, buffer_bytes_max=1 << 30) as (store, cursor, calls, compiled):
-        for batch in scans(compiled.layouts, store.epoch, count):
+        for batch in generate_batches(compiled.layouts, store.epoch, count):
             receipt = store.append(batch, lane=N, stream=cursor.name)
         while not receipt.is_committed():
             calls.get()()
@@ -274,7 +276,7 @@ def replay(folder: Path, *, count: int = 20_000) -> Replayed:
             committed=lambda: store.committed(N), on_commit=lambda _callback: None,
             background=_InlineWorker(),
             holes=unacknowledged_ranges(cursor, end), end=end, replay=Replay(), wake=lambda: None,
-            fail=_raise,
+            fail=_raise_error,
         )  # fmt: skip
         outbox.online()
         routes = RuleCompiler(compiled.site).routes
@@ -292,14 +294,14 @@ def replay(folder: Path, *, count: int = 20_000) -> Replayed:
     mismatches = sum(
         not is_valid_read(list(msgspec.json.decode(payload)["v"].values())) for payload in payloads
     )
-    return Replayed(POINTS * len(payloads), cpu_s, mismatches + abs(count - len(payloads)))
+    return ReplayResult(POINTS * len(payloads), cpu_s, mismatches + abs(count - len(payloads)))
 
 
-def _raise(error: BaseException) -> None:
+def _raise_error(error: BaseException) -> None:
     raise error
 
 
-def fill(config: Path, state: Path, *, size_bytes: int) -> tuple[int, int]:
+def write_backlog(config: Path, state: Path, *, size_bytes: int) -> tuple[int, int]:
     """Write a backlog of `size_bytes` for the site in `config`, as after a broker outage.
 
     Return the number of records and their epoch.
@@ -307,7 +309,12 @@ def fill(config: Path, state: Path, *, size_bytes: int) -> tuple[int, int]:
     calls: Calls = queue.SimpleQueue()
     compiled = compile_site(load(config, kinds()))
     store = Store(
-        compiled.site, state=state, clock=SystemClock(), notify=calls.put, fail=_raise, live_only=lambda: None
+        compiled.site,
+        state=state,
+        clock=SystemClock(),
+        notify=calls.put,
+        fail=_raise_error,
+        live_only=lambda: None,
     )
     store.open(compiled.layouts)
     (rule,) = compiled.site.publish
@@ -318,13 +325,13 @@ def fill(config: Path, state: Path, *, size_bytes: int) -> tuple[int, int]:
             max_bytes=buffer_bytes(compiled.site, rule.model.buffer, lane), full=OverflowPolicy.DROP_OLDEST,
         )  # fmt: skip
     count = 0
-    for batch in scans(compiled.layouts, store.epoch, 1 << 40):
+    for batch in generate_batches(compiled.layouts, store.epoch, 1 << 40):
         receipt = store.append([(batch, name)], lane=N)
         count += 1
         if count % 1000 == 0:
             while store.is_blocked():
                 calls.get()()
-            if _size(store) >= size_bytes:
+            if _get_journal_bytes(store) >= size_bytes:
                 break
     while not receipt.is_committed():
         calls.get()()
@@ -332,25 +339,26 @@ def fill(config: Path, state: Path, *, size_bytes: int) -> tuple[int, int]:
     return count, store.epoch
 
 
-def _size(store: Store) -> int:
+def _get_journal_bytes(store: Store) -> int:
     return sum(lane.size_bytes for lane in store.journal.stats().lanes)
 
 
-def lines(times: CommitTimes) -> list[str]:
+def format_commit_times(times: CommitTimes) -> list[str]:
     """Format commit latencies as report lines."""
     report = []
     for name, share in (("p50", 0.5), ("p99", 0.99)):
         bare, journal_us, sqlite = (
-            percentile(samples, share) for samples in (times.bare, times.ours, times.sqlite)
+            compute_percentile(samples, share) for samples in (times.bare, times.ours, times.sqlite)
         )
         report.append(
             f"{times.together:2} per commit, one at a time, {name} of {len(times.bare)}: bare {bare:,.0f} "
             f"us, journal {journal_us:,.0f} us ({journal_us / bare:.2f} x), SQLite {sqlite:,.0f} us "
             f"({sqlite / bare:.2f} x)"
         )
-    stream = percentile(times.stream_ours, 0.5)
+    stream = compute_percentile(times.stream_ours, 0.5)
     report.append(
-        f"{times.together:2} per commit, pipelined: bare {percentile(times.stream_bare, 0.5):,.0f} us, "
+        f"{times.together:2} per commit, pipelined: "
+        f"bare {compute_percentile(times.stream_bare, 0.5):,.0f} us, "
         f"journal {stream:,.0f} us ({times.ratio:.2f} x), {stream / times.together:.1f} us per "
         f"batch, {times.together / stream * 1e6:,.0f} batches/s"
     )
@@ -367,16 +375,20 @@ def main() -> None:
     try:
         for together in (1, 20):
             print(
-                *lines(commits(folder / f"commits{together}", together=together, seconds=options.seconds)),
+                *format_commit_times(
+                    measure_commit_latencies(
+                        folder / f"commits{together}", together=together, seconds=options.seconds
+                    )
+                ),
                 sep="\n",
             )
-        used = cpu(folder / "cpu")
+        used = measure_batch_cpu(folder / "cpu")
         print(
             f"CPU for a batch of {POINTS} points, {used.size} bytes: append {used.append:.2f} us, including "
             f"the writer thread {used.whole:.2f} us (encode {used.encode:.2f}), read {used.read:.2f} us "
             f"(decode {used.decode:.2f})"
         )
-        done = replay(folder / "replay")
+        done = measure_backlog_replay(folder / "replay")
         print(f"replay to ready messages: {done.points_per_s:,.0f} points/s on one core, {done.wrong} wrong")
     finally:
         shutil.rmtree(folder)

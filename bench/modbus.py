@@ -16,8 +16,8 @@ from typing import Final
 
 import msgspec
 
-from bench.formula import Mode, registers_of
-from bench.modbus_masters import Counts
+from bench.formula import Mode, compute_registers
+from bench.modbus_masters import ClientTotals
 from bench.rig import ROOT, Proc, Programs, RigError, broker, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from bench.sites import SiteSpec, Topics, write_site
@@ -39,14 +39,21 @@ ROUNDS: Final = 3  # the best round is reported, because other processes share t
 CHUNK: Final = 4096  # bytes fed to the framer at once
 
 
-def client(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_clients(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure the CPU time per read of 120 registers for the gateway, a bare protocol and pymodbus."""
     reads = 20_000 if plan.window_s > 10 else 4_000
     used: dict[str, float] = {}
     figures = Figures(row="modbus client")
     for variant in ("raw", "gateway", "gateway-8", "pymodbus", "pymodbus-asyncio") * ROUNDS:
-        with plant(programs, _fresh(folder / variant), mode=Mode.ALL, units=8, registers=REGISTERS, ports=1,
-                   logs_reads=False) as load:  # fmt: skip
+        with plant(
+            programs,
+            _recreate_folder(folder / variant),
+            mode=Mode.ALL,
+            units=8,
+            registers=REGISTERS,
+            ports=1,
+            logs_reads=False,
+        ) as load:
             command = [sys.executable, "-m", "bench.modbus_client", variant, load.ports[0], reads, REGISTERS]
             done = subprocess.run(
                 list(map(str, command)), capture_output=True, text=True, check=False, cwd=ROOT, timeout=300
@@ -74,7 +81,7 @@ def client(programs: Programs, folder: Path, plan: Plan) -> Figures:
 # --- decoding ----------------------------------------------------------------------------------------------
 
 
-def decoding(_folder: Path, plan: Plan) -> Figures:
+def measure_decoding(_folder: Path, plan: Plan) -> Figures:
     """Measure decoding from response bytes to reported values: unchanged, and scaled values that change
     within the deadband.
     """
@@ -84,14 +91,18 @@ def decoding(_folder: Path, plan: Plan) -> Figures:
         ("unchanged", "unchanged us", None, 0.0, False),
         ("all changing within their deadband, scaled", "scaled us", Scale.from_factor(0.1), 50.0, True),
     ):
-        results = [_decode(rounds, scale=scale, deadband=deadband, moves=moves) for _ in range(ROUNDS)]
+        results = [
+            _measure_decoding_case(rounds, scale=scale, deadband=deadband, moves=moves) for _ in range(ROUNDS)
+        ]
         us = figures.extra[key] = min(us for us, _ in results)
         figures.wrong += sum(mismatches for _, mismatches in results)
         figures.lines.append(f"{name}: {us:.3f} us per tag, {rounds:,} responses of {REGISTERS} tags")
     return figures
 
 
-def _decode(rounds: int, *, scale: Scale | None, deadband: float, moves: bool) -> tuple[float, int]:
+def _measure_decoding_case(
+    rounds: int, *, scale: Scale | None, deadband: float, moves: bool
+) -> tuple[float, int]:
     """Return the CPU time per tag in µs, and the number of wrong results."""
     span = range(REGISTERS)
     fields = [Field(type=DataType.UINT16, start=at, scale=scale) for at in span]
@@ -104,7 +115,7 @@ def _decode(rounds: int, *, scale: Scale | None, deadband: float, moves: bool) -
     assembly, reporter = Assembly(layout), Reporter(layout, policy=ReportPolicy())
     assembly.set_blocks([read], missing={})
     form = struct.Struct(f">{REGISTERS}H")
-    base = [1000 + value % 60_000 for value in registers_of(1, unit=1, count=REGISTERS, mode=Mode.ALL)]
+    base = [1000 + value % 60_000 for value in compute_registers(1, unit=1, count=REGISTERS, mode=Mode.ALL)]
     blocks = [[value + number * moves for value in base] for number in range(100)]
     responses = [form.pack(*registers) for registers in blocks]
     reported, mismatches = 0, 0
@@ -126,13 +137,13 @@ def _decode(rounds: int, *, scale: Scale | None, deadband: float, moves: bool) -
 # --- the server role ---------------------------------------------------------------------------------------
 
 
-def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_servers(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure the requests per CPU second with 16 clients, for the gateway's server with default settings and
     for pymodbus.
     """
     figures = Figures(row="modbus server")
     rates: dict[str, float] = {}
-    folder = _fresh(folder / "server")
+    folder = _recreate_folder(folder / "server")
     for name in ("pymodbus", "pymodbus-asyncio"):
         command: list[str | Path] = [sys.executable, "-m", "bench.modbus_masters", name, str(REGISTERS)]
         with running(name, command, folder=folder) as subject:
@@ -141,7 +152,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
             )
     for name, scan in (("gateway", "1h"), ("gateway, values changing", "100ms")):
         with (
-            broker(_fresh(folder / scan)) as middle,
+            broker(_recreate_folder(folder / scan)) as middle,
             plant(programs, folder / scan, mode=Mode.ALL, units=1, registers=REGISTERS, ports=1,
                   logs_reads=False) as load,
         ):  # fmt: skip
@@ -171,11 +182,11 @@ def _measure_server(
     """Load a server with clients. Return its requests per CPU second, and how often the values changed."""
     command = [sys.executable, "-m", "bench.modbus_masters", *map(str, (port, CLIENTS, REGISTERS))]
     with running("masters", command, folder=folder) as masters:
-        wait_for("answers", lambda: msgspec.convert(masters.json_line(), Counts).answers > 0, masters)
+        wait_for("answers", lambda: msgspec.convert(masters.json_line(), ClientTotals).answers > 0, masters)
         time.sleep(plan.settle_s)
-        first, used = msgspec.convert(masters.json_line(), Counts), subject.usage()
+        first, used = msgspec.convert(masters.json_line(), ClientTotals), subject.usage()
         time.sleep(plan.window_s / 2)
-        last, used_then = msgspec.convert(masters.json_line(), Counts), subject.usage()
+        last, used_then = msgspec.convert(masters.json_line(), ClientTotals), subject.usage()
     seconds = (last.t_ns - first.t_ns) / 1e9
     cpu_share = (used_then.cpu_s - used.cpu_s) / ((used_then.t_ns - used.t_ns) / 1e9)
     rate = (last.answers - first.answers) / seconds
@@ -203,7 +214,7 @@ def _has_first_register(port: int) -> bool:
 # --- RTU ---------------------------------------------------------------------------------------------------
 
 
-def framing(_folder: Path, plan: Plan) -> Figures:
+def measure_rtu_framing(_folder: Path, plan: Plan) -> Figures:
     """Measure the RTU framer in MB per CPU second, for valid frames, noise, and noise that
     resembles frames.
     """
@@ -213,7 +224,10 @@ def framing(_folder: Path, plan: Plan) -> Figures:
         (unit, bytes((3, 2 * count)) + generator.randbytes(2 * count))
         for unit, count in ((generator.randrange(1, 33), generator.randrange(1, 126)) for _ in range(5000))
     ]
-    frames = [frame for frame, _ in zip(reads, _until(size, (len(pdu) for _, pdu in reads)), strict=False)]
+    frames = [
+        frame
+        for frame, _ in zip(reads, _accumulate_up_to(size, (len(pdu) for _, pdu in reads)), strict=False)
+    ]
     line = b"".join(rtu.encode(*frame) for frame in frames)
     noise = generator.randbytes(size)
     kinds: dict[str, tuple[bytes, list[rtu.Frame] | None]] = {
@@ -259,7 +273,7 @@ def _measure_framer(
     return rate
 
 
-def _until(limit: int, sizes: Iterable[int]) -> Iterable[int]:
+def _accumulate_up_to(limit: int, sizes: Iterable[int]) -> Iterable[int]:
     total = 0
     for size in sizes:
         total += size
@@ -268,7 +282,7 @@ def _until(limit: int, sizes: Iterable[int]) -> Iterable[int]:
         yield total
 
 
-def _fresh(folder: Path) -> Path:
+def _recreate_folder(folder: Path) -> Path:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     return folder

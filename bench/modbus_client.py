@@ -26,7 +26,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from bench.formula import POSITION, Mode, registers_of, version_at
+from bench.formula import POSITION, Mode, compute_registers, compute_version_at
 from bench.sites import SiteSpec, Topics, write_site
 from drivers.modbus.assemble import LinkParts, make_driver
 from gateway.aio.clock import SystemClock
@@ -40,7 +40,7 @@ UNIT: Final = 1
 WARM_UP: Final = 200  # reads before the measurement starts
 
 
-def cpu_s() -> float:
+def read_cpu_s() -> float:
     """Return the CPU time of this process so far."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     return used.ru_utime + used.ru_stime
@@ -55,14 +55,14 @@ class ReadCollector:
         self._reads = reads + WARM_UP
         self._done = asyncio.Event()
 
-    def add(self, values: Sequence[Any], unit: int = 1) -> None:
+    def add_block(self, values: Sequence[Any], unit: int = 1) -> None:
         """Record one block, and start or stop the CPU measurement when due."""
         blocks = self.blocks
         blocks.append((unit, values))
         if len(blocks) == WARM_UP:
-            self.cpu_s = -cpu_s()
+            self.cpu_s = -read_cpu_s()
         elif len(blocks) == self._reads:
-            self.cpu_s += cpu_s()
+            self.cpu_s += read_cpu_s()
             self._done.set()
 
     async def wait_done(self) -> None:
@@ -70,7 +70,7 @@ class ReadCollector:
         await self._done.wait()
 
 
-class _Receipt:
+class _CommittedReceipt:
     def is_committed(self) -> bool:
         return True
 
@@ -78,14 +78,14 @@ class _Receipt:
         callback()
 
 
-class _Sink:
+class _CollectorSink:
     """A stand-in for the hub that passes batches to the collector."""
 
     def __init__(self, collector: ReadCollector) -> None:
-        self._collector, self._receipt = collector, _Receipt()
+        self._collector, self._receipt = collector, _CommittedReceipt()
 
-    def put(self, batch: Batch) -> _Receipt:
-        self._collector.add(batch.values if batch.quality == 0 else (), int(batch.layout.device[3:]))
+    def put(self, batch: Batch) -> _CommittedReceipt:
+        self._collector.add_block(batch.values if batch.quality == 0 else (), int(batch.layout.device[3:]))
         return self._receipt
 
     def put_all(self, batches: Sequence[Batch]) -> None:
@@ -107,7 +107,7 @@ class _Sink:
         return [0] * scans
 
 
-async def gateway(port: int, registers: int, collector: ReadCollector, *, units: int = 1) -> None:
+async def read_with_gateway(port: int, registers: int, collector: ReadCollector, *, units: int = 1) -> None:
     """Read with the real driver, configured from YAML."""
     spec = SiteSpec(
         devices=units, registers=registers, scan="continuous", topics=Topics.DEVICE, in_flight=units
@@ -116,13 +116,13 @@ async def gateway(port: int, registers: int, collector: ReadCollector, *, units:
         site = load(write_site(Path(folder), spec, modbus_ports=[port], mqtt_port=1), kinds())
     (parts,) = compile_site(site).links.values()
     assert isinstance(parts, LinkParts)
-    driver = make_driver(parts, sink=_Sink(collector), clock=SystemClock())
+    driver = make_driver(parts, sink=_CollectorSink(collector), clock=SystemClock())
     running = asyncio.create_task(driver.run())
     await collector.wait_done()
     running.cancel()
 
 
-class _Raw(asyncio.Protocol):
+class _BareModbusProtocol(asyncio.Protocol):
     def __init__(self, registers: int, collector: ReadCollector) -> None:
         self._unpack, self._collector = struct.Struct(f">{registers}H").unpack_from, collector
         self._request = struct.pack(">HHHBBHH", 1, 0, 6, UNIT, 3, 0, registers)
@@ -139,18 +139,20 @@ class _Raw(asyncio.Protocol):
             return
         self._rest = b""
         self._transport.write(self._request)
-        self._collector.add(self._unpack(data, 9))
+        self._collector.add_block(self._unpack(data, 9))
 
 
-async def raw(port: int, registers: int, collector: ReadCollector) -> None:
+async def read_with_bare_protocol(port: int, registers: int, collector: ReadCollector) -> None:
     """Read with a bare protocol that has none of a real client's features."""
     loop = asyncio.get_running_loop()
-    transport, _ = await loop.create_connection(lambda: _Raw(registers, collector), "127.0.0.1", port)
+    transport, _ = await loop.create_connection(
+        lambda: _BareModbusProtocol(registers, collector), "127.0.0.1", port
+    )
     await collector.wait_done()
     transport.close()
 
 
-async def pymodbus(port: int, registers: int, collector: ReadCollector) -> None:
+async def read_with_pymodbus(port: int, registers: int, collector: ReadCollector) -> None:
     """Read with pymodbus, as its manual recommends."""
     from pymodbus.client import AsyncModbusTcpClient
 
@@ -158,27 +160,27 @@ async def pymodbus(port: int, registers: int, collector: ReadCollector) -> None:
     await client.connect()
     while not collector.cpu_s > 0:
         result = await client.read_holding_registers(0, count=registers, device_id=UNIT)
-        collector.add(result.registers)
+        collector.add_block(result.registers)
     client.close()
 
 
-def wrong_blocks(blocks: Sequence[Sequence[Any]], registers: int, *, unit: int) -> int:
+def count_wrong_blocks(blocks: Sequence[Sequence[Any]], registers: int, *, unit: int) -> int:
     """Return the number of blocks that do not match the plant's consecutive reads."""
     if not blocks or not blocks[0]:
         return max(1, len(blocks))
-    first = version_at(POSITION[blocks[0][0]], unit=unit)
+    first = compute_version_at(POSITION[blocks[0][0]], unit=unit)
     return sum(
-        list(block) != registers_of(first + number, unit=unit, count=registers, mode=Mode.ALL)
+        list(block) != compute_registers(first + number, unit=unit, count=registers, mode=Mode.ALL)
         for number, block in enumerate(blocks)
     )
 
 
 CLIENTS: Final[dict[str, Callable[[int, int, ReadCollector], Awaitable[None]]]] = {
-    "gateway": gateway,
-    "gateway-8": partial(gateway, units=8),
-    "raw": raw,
-    "pymodbus": pymodbus,
-    "pymodbus-asyncio": pymodbus,
+    "gateway": read_with_gateway,
+    "gateway-8": partial(read_with_gateway, units=8),
+    "raw": read_with_bare_protocol,
+    "pymodbus": read_with_pymodbus,
+    "pymodbus-asyncio": read_with_pymodbus,
 }
 
 
@@ -186,16 +188,16 @@ def main() -> None:
     """Run the selected client, verify the values and print the result as JSON."""
     client_name, (port, reads, registers) = sys.argv[1], map(int, sys.argv[2:])
 
-    async def measure() -> ReadCollector:
+    async def measure_reads() -> ReadCollector:
         collector = ReadCollector(reads)
         await CLIENTS[client_name](port, registers, collector)
         return collector
 
     factory = asyncio.new_event_loop if client_name == "pymodbus-asyncio" else loop_factory()
     with asyncio.Runner(loop_factory=factory) as runner:
-        collector = runner.run(measure())
+        collector = runner.run(measure_reads())
     mismatches = sum(
-        wrong_blocks([block for of, block in collector.blocks if of == unit], registers, unit=unit)
+        count_wrong_blocks([block for of, block in collector.blocks if of == unit], registers, unit=unit)
         for unit in {unit for unit, _ in collector.blocks}
     )
     print(json.dumps({"us": collector.cpu_s / reads * 1e6, "wrong": mismatches}), flush=True)

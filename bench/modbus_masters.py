@@ -23,7 +23,7 @@ from typing import Any, Final
 
 import msgspec
 
-from bench.formula import POSITION, SERIES, Mode, registers_of
+from bench.formula import POSITION, SERIES, Mode, compute_registers
 from gateway.aio.loop import run
 
 UNIT: Final = 1
@@ -31,7 +31,7 @@ EVERY_S: Final = 0.1
 _SERIES_BYTES: Final = struct.pack(f">{len(SERIES)}H", *SERIES)
 
 
-class Counts(msgspec.Struct):
+class ClientTotals(msgspec.Struct):
     """The totals across all clients."""
 
     answers: int = 0
@@ -41,10 +41,10 @@ class Counts(msgspec.Struct):
     t_ns: int = 0
 
 
-class Master(asyncio.Protocol):
+class MasterConnection(asyncio.Protocol):
     """One client connection with one request in flight."""
 
-    def __init__(self, counts: Counts, registers: int) -> None:
+    def __init__(self, counts: ClientTotals, registers: int) -> None:
         self._counts, self._rest, self._last = counts, b"", b""
         self._size = 9 + 2 * registers
         self._request = struct.pack(">HHHBBHH", 7, 0, 6, UNIT, 3, 0, registers)
@@ -79,22 +79,22 @@ class Master(asyncio.Protocol):
 
 async def run_clients(port: int, clients: int, registers: int) -> None:
     """Run the clients and print the totals until terminated."""
-    counts = Counts()
+    counts = ClientTotals()
     loop = asyncio.get_running_loop()
     for _ in range(clients):
-        await loop.create_connection(lambda: Master(counts, registers), "127.0.0.1", port)
+        await loop.create_connection(lambda: MasterConnection(counts, registers), "127.0.0.1", port)
     while True:
         await asyncio.sleep(EVERY_S)
         counts.t_ns = time.monotonic_ns()
         print(msgspec.json.encode(counts).decode(), flush=True)
 
 
-async def pymodbus_server(registers: int) -> None:
+async def run_pymodbus_server(registers: int) -> None:
     """Run a pymodbus server with one unit until terminated."""
     from pymodbus.server import ModbusTcpServer
     from pymodbus.simulator import DataType, SimData, SimDevice
 
-    values = registers_of(0, unit=1, count=registers, mode=Mode.ALL)
+    values = compute_registers(0, unit=1, count=registers, mode=Mode.ALL)
     bits = [SimData(0, values=[False] * 16, datatype=DataType.BITS)]
     register_data = [SimData(0, values=list(values), datatype=DataType.REGISTERS)]
     device = SimDevice(id=1, simdata=(bits, bits, register_data, register_data))
@@ -108,7 +108,7 @@ def main() -> None:
     """Run the clients or the pymodbus server, depending on the arguments."""
     if sys.argv[1].startswith("pymodbus"):
         start = asyncio.run if sys.argv[1] == "pymodbus-asyncio" else run
-        start(pymodbus_server(int(sys.argv[2])))
+        start(run_pymodbus_server(int(sys.argv[2])))
         return
     port, clients, registers = map(int, sys.argv[1:4])
     run(run_clients(port, clients, registers))

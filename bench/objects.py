@@ -20,7 +20,7 @@ from bench.formula import Mode
 from bench.iec104_server import write_site_config
 from bench.rig import Proc, Programs, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
-from bench.scan_periods import Span, scan_periods
+from bench.scan_periods import TimeSpan, compute_scan_periods
 from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, digest_of
 from gateway.disk.filesystem import RealFileSystem
@@ -43,7 +43,7 @@ scan: {flat: SCAN}
 """
 
 
-def objects(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_uploads(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure the storage process's CPU per megabyte and its memory, and the gateway's scan periods during an
     upload.
     """
@@ -69,34 +69,34 @@ def objects(programs: Programs, folder: Path, plan: Plan) -> Figures:
         bare = stack.enter_context(
             running("bare", [sys.executable, "-m", "bench.bare_stream"], folder=folder)
         )
-        address, secret = _address(storage), _secret(state)
-        _cost(figures, storage, (address, secret), bare, folder, plan)
-        spans: dict[bool, list[Span]] = {False: [], True: []}
+        address, secret = _wait_for_storage_address(storage), _create_application_secret(state)
+        _measure_upload_cost(figures, storage, (address, secret), bare, folder, plan)
+        spans: dict[bool, list[TimeSpan]] = {False: [], True: []}
         for _ in range(REPETITIONS):  # alternate, so that other load on the machine affects both
-            spans[False].append(_span(plan))
+            spans[False].append(_sleep_for_window(plan))
             count = int(MB_PER_S * (plan.window_s / REPETITIONS + 10))
-            with _sender(address, count, folder, str(MB_PER_S), secret):
-                spans[True].append(_span(plan))
+            with _run_sender(address, count, folder, str(MB_PER_S), secret):
+                spans[True].append(_sleep_for_window(plan))
         load.counters()  # flushes its log
-        alone, busy = (scan_periods(load.reads_log, spans[is_busy]) for is_busy in (False, True))
+        alone, busy = (compute_scan_periods(load.reads_log, spans[is_busy]) for is_busy in (False, True))
     figures.extra |= busy.ratios_to(alone)
     figures.lines.append(f"scan period {alone}; with an upload of {MB_PER_S} MB/s: {busy}")
     return figures
 
 
-def _cost(
+def _measure_upload_cost(
     figures: Figures, storage: Proc, endpoint: tuple[str, str], bare: Proc, folder: Path, plan: Plan
 ) -> None:
     address, secret = endpoint
     count = int(max(32, 4 * plan.window_s))  # megabytes per repetition
     bare_address = f"127.0.0.1:{bare.json_line()['port']}"
-    _upload(storage, address, count, folder, "commit", secret)
-    _upload(bare, bare_address, count, folder)
+    _measure_upload_cpu_ms(storage, address, count, folder, "commit", secret)
+    _measure_upload_cpu_ms(bare, bare_address, count, folder)
     before = storage.usage()
     samples: dict[str, list[float]] = {name: [] for name in ("upload", "stream", "disk")}
     for _ in range(REPETITIONS):
-        samples["upload"].append(_upload(storage, address, count, folder, "commit", secret))
-        samples["stream"].append(_upload(bare, bare_address, count, folder))
+        samples["upload"].append(_measure_upload_cpu_ms(storage, address, count, folder, "commit", secret))
+        samples["stream"].append(_measure_upload_cpu_ms(bare, bare_address, count, folder))
         samples["disk"].append(_measure_storing(folder / "chunks", count))
     ms = {name: median(turns) for name, turns in samples.items()}
     memory_mb = storage.usage().peak_mb - before.rss_mb
@@ -112,7 +112,7 @@ def _cost(
     )
 
 
-def _address(storage: Proc) -> str:
+def _wait_for_storage_address(storage: Proc) -> str:
     addresses: list[str] = []
 
     def is_listening() -> bool:
@@ -123,7 +123,7 @@ def _address(storage: Proc) -> str:
     return addresses[0]
 
 
-def _secret(state: Path) -> str:
+def _create_application_secret(state: Path) -> str:
     """Add the application `bench` and return its secret as an argument for `object_sender`."""
     command = [GATEWAY, "app", "add", "bench", "--may", "read,write *", "--state", state]
     output = subprocess.run(command, check=True, capture_output=True, text=True).stdout
@@ -132,14 +132,14 @@ def _secret(state: Path) -> str:
     return f"secret={match[1]}"
 
 
-def _sender(address: str, count: int, folder: Path, *arguments: str) -> AbstractContextManager[Proc]:
+def _run_sender(address: str, count: int, folder: Path, *arguments: str) -> AbstractContextManager[Proc]:
     command = [*LOW_PRIORITY, sys.executable, "-m", "bench.object_sender", address, str(count), *arguments]
     return running("sender", command, folder=folder)
 
 
-def _upload(server: Proc, address: str, count: int, folder: Path, *arguments: str) -> float:
+def _measure_upload_cpu_ms(server: Proc, address: str, count: int, folder: Path, *arguments: str) -> float:
     """Run an upload and return the server's CPU time per megabyte, in ms."""
-    with _sender(address, count, folder, *arguments) as sender:
+    with _run_sender(address, count, folder, *arguments) as sender:
         sender.json_line()
         before = server.usage()
         wait_for("the end of the upload", lambda: "seconds" in sender.json_line(), server)
@@ -163,7 +163,7 @@ def _measure_storing(folder: Path, count: int) -> float:
     return spent * 1000 / count
 
 
-def _span(plan: Plan) -> Span:
+def _sleep_for_window(plan: Plan) -> TimeSpan:
     began_ns = time.monotonic_ns()
     time.sleep(plan.window_s / REPETITIONS)
-    return Span(began_ns, time.monotonic_ns())
+    return TimeSpan(began_ns, time.monotonic_ns())

@@ -8,7 +8,7 @@ from bench.rows import Figures, Plan
 from tests.drivers.opcua.client_costs import POINTS, measure_clients
 
 
-def client(plan: Plan) -> Figures:
+def measure_opcua_clients(plan: Plan) -> Figures:
     """Measure both clients against the same server in one run."""
     ours_us, theirs_us = measure_clients(min(plan.window_s, 5.0))
     figures = Figures(row="opcua client")

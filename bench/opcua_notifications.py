@@ -35,7 +35,7 @@ NOTIFICATIONS: Final = 20_000  # approximate number of notifications per asyncua
 IDLE_S: Final = 0.3  # a server that uses no CPU for this long has sent everything
 
 
-class Case(NamedTuple):
+class NotificationCase(NamedTuple):
     """One benchmark case: the numbers of items and clients, and whether the channel is encrypted."""
 
     items: int
@@ -47,17 +47,17 @@ class Case(NamedTuple):
         return f"{self.items:,} items, {clients_text}, {'encrypted' if self.is_encrypted else 'policy None'}"
 
 
-class Cost(NamedTuple):
+class NotificationCost(NamedTuple):
     """One server's result for one case."""
 
     us: float  # CPU time per notification
     share: float  # fraction delivered of the notifications expected if each item changes every 100 ms
 
 
-CASES: Final = [Case(*parameters) for parameters in product(ITEMS, CLIENTS, (False, True))]
+CASES: Final = [NotificationCase(*parameters) for parameters in product(ITEMS, CLIENTS, (False, True))]
 
 
-def notifications(plan: Plan, cases: Sequence[Case] = CASES) -> Figures:
+def measure_notifications(plan: Plan, cases: Sequence[NotificationCase] = CASES) -> Figures:
     """Measure each case on both servers."""
     try:
         gateway_costs, asyncua_costs = (
@@ -78,7 +78,9 @@ def notifications(plan: Plan, cases: Sequence[Case] = CASES) -> Figures:
 
 
 @contextmanager
-def _subscribed(port: int, space: int, case: Case, folder: Path) -> Iterator[list[Subscriber]]:
+def _subscribe_clients(
+    port: int, space: int, case: NotificationCase, folder: Path
+) -> Iterator[list[Subscriber]]:
     (path,) = (folder / "pki/own").glob("*.der")
     certificate = x509.load_der_x509_certificate(path.read_bytes()) if case.is_encrypted else None
     names = [f"plant/t{n}" for n in range(case.items)]
@@ -92,49 +94,51 @@ def _subscribed(port: int, space: int, case: Case, folder: Path) -> Iterator[lis
             client.close()
 
 
-def _measure_gateway(cases: Sequence[Case], window_s: float) -> dict[Case, Cost]:
-    costs: dict[Case, Cost] = {}
+def _measure_gateway(
+    cases: Sequence[NotificationCase], window_s: float
+) -> dict[NotificationCase, NotificationCost]:
+    costs: dict[NotificationCase, NotificationCost] = {}
     with TemporaryDirectory() as name, running("ours", max(ITEMS), name) as (process, port):
         folder = Path(name)
         (folder / "pki/trusted/bench.der").write_bytes(der(ScriptedClient().certificate))
         idle_s = cpu_while(process, window_s, [])
         for case in cases:
-            with _subscribed(port, 1, case, folder) as clients:
+            with _subscribe_clients(port, 1, case, folder) as clients:
                 cpu_while(process, 0.5, clients)
-                before = _count(clients)
+                before = _count_notifications(clients)
                 busy_s = cpu_while(process, window_s, clients)
-                count = _count(clients) - before
+                count = _count_notifications(clients) - before
             expected = case.items * case.clients * window_s / PERIOD_S
-            costs[case] = Cost((busy_s - idle_s) / count * 1e6, min(count / expected, 1.0))
+            costs[case] = NotificationCost((busy_s - idle_s) / count * 1e6, min(count / expected, 1.0))
     return costs
 
 
-def _measure_asyncua(cases: Sequence[Case]) -> dict[Case, Cost]:
-    costs: dict[Case, Cost] = {}
+def _measure_asyncua(cases: Sequence[NotificationCase]) -> dict[NotificationCase, NotificationCost]:
+    costs: dict[NotificationCase, NotificationCost] = {}
     with TemporaryDirectory() as name:
         folder = Path(name)
         command = [sys.executable, "-m", "bench.opcua_notifications", name]
         with Popen(command, stdin=PIPE, stdout=PIPE, stderr=DEVNULL, text=True) as process:
             try:
-                port = int(_line(process))
-                write_s = {items: _changes(process, items, 3, [])[0] / 3 for items in ITEMS}
+                port = int(_read_output_line(process))
+                write_s = {items: _measure_changes(process, items, 3, [])[0] / 3 for items in ITEMS}
                 for case in cases:
                     changes = NOTIFICATIONS // (case.items * case.clients)
                     changes = max(1, min(changes, CHANGES_MAX))
-                    with _subscribed(port, 2, case, folder) as clients:
+                    with _subscribe_clients(port, 2, case, folder) as clients:
                         _wait_until_idle(process, clients)
-                        before = _count(clients)
-                        busy_s, took_s = _changes(process, case.items, changes, clients)
-                        count = _count(clients) - before
+                        before = _count_notifications(clients)
+                        busy_s, took_s = _measure_changes(process, case.items, changes, clients)
+                        count = _count_notifications(clients) - before
                     expected = case.items * case.clients * max(took_s / PERIOD_S, changes)
                     cost_s = busy_s - changes * write_s[case.items]
-                    costs[case] = Cost(cost_s / count * 1e6, min(count / expected, 1.0))
+                    costs[case] = NotificationCost(cost_s / count * 1e6, min(count / expected, 1.0))
             finally:
                 process.kill()
     return costs
 
 
-def _changes(
+def _measure_changes(
     process: Popen[str], items: int, changes: int, clients: Sequence[Subscriber]
 ) -> tuple[float, float]:
     """Have asyncua change its points and wait for all notifications. Return the CPU and elapsed seconds."""
@@ -158,16 +162,16 @@ def _wait_until_idle(process: Popen[str], clients: Sequence[Subscriber]) -> floa
     return since_s
 
 
-def _line(process: Popen[str]) -> str:
+def _read_output_line(process: Popen[str]) -> str:
     assert process.stdout is not None
     return process.stdout.readline()
 
 
-def _count(clients: Sequence[Subscriber]) -> int:
+def _count_notifications(clients: Sequence[Subscriber]) -> int:
     return sum(client.count for client in clients)
 
 
-async def serve(folder: Path) -> None:
+async def run_asyncua_server(folder: Path) -> None:
     """Run an asyncua server. An input line `ITEMS CHANGES` changes ITEMS points CHANGES times."""
     from asyncua import Server, ua
 
@@ -203,4 +207,4 @@ async def serve(folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(serve(Path(sys.argv[1])))
+    asyncio.run(run_asyncua_server(Path(sys.argv[1])))

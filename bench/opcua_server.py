@@ -61,22 +61,25 @@ class StartupCost(NamedTuple):
     read_ms: float = 0.0  # CPU for a read of `READ_AT_ONCE` values
 
 
-def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_server(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Run all OPC UA server measurements, with both sides of each comparison in the same run."""
     folder = folder / "opcua-server"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     figures = Figures(row="opcua server")
-    _many_tags(figures, programs, folder, plan)
+    _measure_many_tags(figures, programs, folder, plan)
     _measure_scan_periods(figures, programs, folder, plan)
     return figures
 
 
-def _many_tags(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
+def _measure_many_tags(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
     """Compare the gateway with and without the server, at `TAGS` and at `MANY_TAGS` tags."""
-    pairs = [_pair(programs, folder / f"{number}", plan, tags=TAGS) for number in range(STARTS)]
-    many_alone, many = _pair(programs, folder / "many", plan, tags=MANY_TAGS)
-    baseline = _asyncua(folder, plan)
+    pairs = [
+        _measure_without_and_with_server(programs, folder / f"{number}", plan, tags=TAGS)
+        for number in range(STARTS)
+    ]
+    many_alone, many = _measure_without_and_with_server(programs, folder / "many", plan, tags=MANY_TAGS)
+    baseline = _measure_asyncua_startup(folder, plan)
     with_server = pairs[0][1]
     cpu_s, rss_mb = (
         max(median([getattr(served, field) - getattr(alone, field) for alone, served in pairs]), 0.0)
@@ -103,17 +106,19 @@ def _many_tags(figures: Figures, programs: Programs, folder: Path, plan: Plan) -
     ]
 
 
-def _pair(programs: Programs, folder: Path, plan: Plan, *, tags: int) -> tuple[StartupCost, StartupCost]:
+def _measure_without_and_with_server(
+    programs: Programs, folder: Path, plan: Plan, *, tags: int
+) -> tuple[StartupCost, StartupCost]:
     """Measure the gateway without the server and with it."""
     alone, served = (
-        _gateway(programs, folder / f"{is_served}", plan, tags=tags, is_served=is_served)
+        _measure_gateway_startup(programs, folder / f"{is_served}", plan, tags=tags, is_served=is_served)
         for is_served in (False, True)
     )
     return alone, served
 
 
 @contextmanager
-def _running(
+def _run_gateway(
     programs: Programs, folder: Path, *, devices: int, tags: int, scan: str, is_served: bool
 ) -> Iterator[tuple[Proc, int, Plant]]:
     """Run a gateway with `tags` tags per device.
@@ -148,32 +153,36 @@ def _running(
             yield subject, port, load
 
 
-def _names(devices: int, tags: int) -> list[str]:
+def _list_tag_names(devices: int, tags: int) -> list[str]:
     return [f"d{device}/r{tag}" for device in range(1, devices + 1) for tag in range(tags)]
 
 
-def _gateway(programs: Programs, folder: Path, plan: Plan, *, tags: int, is_served: bool) -> StartupCost:
+def _measure_gateway_startup(
+    programs: Programs, folder: Path, plan: Plan, *, tags: int, is_served: bool
+) -> StartupCost:
     tags_per_device = tags // DEVICES
-    with _running(
+    with _run_gateway(
         programs, folder, devices=DEVICES, tags=tags_per_device, scan="1h", is_served=is_served
     ) as (
         subject,
         port,
         _,
     ):
-        client = _client(port, 1, subject) if is_served else None
+        client = _connect_client(port, 1, subject) if is_served else None
         if client is not None:
-            _read_all(client, _names(DEVICES, tags_per_device))
+            _read_all_tags(client, _list_tag_names(DEVICES, tags_per_device))
         time.sleep(plan.settle_s)
         started = subject.usage()
         if client is None:
             return StartupCost(started.cpu_s, started.rss_mb)
         return StartupCost(
-            started.cpu_s, started.rss_mb, _read_ms(client, _names(DEVICES, tags_per_device), subject)
+            started.cpu_s,
+            started.rss_mb,
+            _measure_read_cpu_ms(client, _list_tag_names(DEVICES, tags_per_device), subject),
         )
 
 
-def _asyncua(folder: Path, plan: Plan) -> StartupCost:
+def _measure_asyncua_startup(folder: Path, plan: Plan) -> StartupCost:
     """Measure asyncua in a separate process, subtracting the cost of an idle interpreter."""
     command = [sys.executable, "-c", "import asyncio; asyncio.run(asyncio.sleep(60))"]
     with running("nothing", command, folder=folder) as nothing:
@@ -182,36 +191,36 @@ def _asyncua(folder: Path, plan: Plan) -> StartupCost:
     command = [sys.executable, "-m", "tests.drivers.opcua.costs", "asyncua-idle", str(TAGS), str(folder)]
     with running("asyncua", command, folder=folder) as subject:
         wait_for("asyncua", lambda: subject.last_line.strip().isdigit(), subject, within_s=120)
-        client = _client(int(subject.last_line), 2, subject)
+        client = _connect_client(int(subject.last_line), 2, subject)
         names = [f"plant/t{n}" for n in range(TAGS)]
-        _read_all(client, names)
+        _read_all_tags(client, names)
         time.sleep(plan.settle_s)
         started = subject.usage()
-        read_ms = _read_ms(client, names, subject)
+        read_ms = _measure_read_cpu_ms(client, names, subject)
     return StartupCost(started.cpu_s - empty.cpu_s, started.rss_mb - empty.rss_mb, read_ms)
 
 
-def _client(port: int, space: int, subject: Proc) -> ConnectedClient:
+def _connect_client(port: int, space: int, subject: Proc) -> ConnectedClient:
     clients: list[ConnectedClient] = []
 
-    def connects() -> bool:
+    def try_connect() -> bool:
         try:
             clients.append(ConnectedClient(port, space))
         except OSError:
             return False
         return True
 
-    wait_for("the server", connects, subject)
+    wait_for("the server", try_connect, subject)
     return clients[0]
 
 
-def _read_all(client: ConnectedClient, names: list[str]) -> None:
+def _read_all_tags(client: ConnectedClient, names: list[str]) -> None:
     for first in range(0, len(names), READ_AT_ONCE):
         values = client.read(names[first : first + READ_AT_ONCE])
         assert not any(value.status for value in values), "a value is not good"
 
 
-def _read_ms(client: ConnectedClient, names: list[str], subject: Proc) -> float:
+def _measure_read_cpu_ms(client: ConnectedClient, names: list[str], subject: Proc) -> float:
     before = subject.usage().cpu_s
     for _ in range(READS):
         client.read(names[:READ_AT_ONCE])
@@ -221,14 +230,14 @@ def _read_ms(client: ConnectedClient, names: list[str], subject: Proc) -> float:
 def _measure_scan_periods(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
     """Measure the scan periods without clients, and with ten clients that monitor every tag."""
     window_s, devices = min(plan.window_s, 10.0), 10
-    with _running(
+    with _run_gateway(
         programs, folder / "field", devices=devices, tags=REGISTERS, scan=f"{SCAN_MS}ms", is_served=True
     ) as (subject, port, load):
         time.sleep(plan.settle_s)
-        alone = _periods(load, window_s, [])
-        _client(port, 1, subject).socket.close()
-        clients = [Subscriber(port, 1, _names(devices, REGISTERS)) for _ in range(CLIENTS)]
-        watched = _periods(load, window_s, clients)
+        alone = _measure_period_stats(load, window_s, [])
+        _connect_client(port, 1, subject).socket.close()
+        clients = [Subscriber(port, 1, _list_tag_names(devices, REGISTERS)) for _ in range(CLIENTS)]
+        watched = _measure_period_stats(load, window_s, clients)
         values_per_s = sum(client.count for client in clients) / window_s
     figures.extra |= {"field x": watched.mean_ms / alone.mean_ms, "field percent": watched.off_percent}
     figures.lines += [
@@ -260,7 +269,7 @@ def _drain_notifications(clients: list[Subscriber], until_s: float) -> None:
         time.sleep(0.01)
 
 
-def _periods(load: Plant, window_s: float, clients: list[Subscriber]) -> ScanPeriodStats:
+def _measure_period_stats(load: Plant, window_s: float, clients: list[Subscriber]) -> ScanPeriodStats:
     since_ns = time.monotonic_ns()
     client_thread = threading.Thread(target=_drain_notifications, args=(clients, time.monotonic() + window_s))
     client_thread.start()

@@ -43,7 +43,7 @@ SITES: Final = ("north", "south")
 RULE: Final = SiteRule.model_validate({"match": "*", "at": list(SITES)})
 
 
-def outages(folder: Path) -> Figures:
+def measure_resync_bytes(folder: Path) -> Figures:
     """Measure the bytes after an outage: when streams resume, when the sites must be compared, and for the
     mirror.
     """
@@ -51,8 +51,8 @@ def outages(folder: Path) -> Figures:
     folder.mkdir(parents=True)
     background = Background()
     try:
-        mirror = _mirror(folder, background)
-        follows, compares = asyncio.run(_sites(folder, background))
+        mirror = _measure_mirror_bytes(folder, background)
+        follows, compares = asyncio.run(_measure_site_sync_bytes(folder, background))
     finally:
         background.close()
     summary = (
@@ -66,12 +66,12 @@ def outages(folder: Path) -> Figures:
     )
 
 
-def _contents() -> dict[bytes, bytes]:
+def _generate_recipes() -> dict[bytes, bytes]:
     rng = random.Random(1)
-    return {b"recipes/%05d" % number: _value(rng) for number in range(KEYS)}
+    return {b"recipes/%05d" % number: _generate_recipe(rng) for number in range(KEYS)}
 
 
-def _value(rng: random.Random) -> bytes:
+def _generate_recipe(rng: random.Random) -> bytes:
     """Return a random recipe without spaces or quotes, at which `etcdctl` would split the value."""
     steps = [f"{name}={rng.uniform(0, 300):.1f}" for name in ("heat", "hold", "cool", "speed", "flow")]
     return ";".join([f"product={rng.getrandbits(32):08x}", *steps]).encode()
@@ -80,7 +80,7 @@ def _value(rng: random.Random) -> bytes:
 # etcd
 
 
-def _mirror(folder: Path, background: Background) -> int:
+def _measure_mirror_bytes(folder: Path, background: Background) -> int:
     """Return the bytes that `make-mirror` transfers, running at the source or the destination, whichever is
     less.
     """
@@ -88,8 +88,8 @@ def _mirror(folder: Path, background: Background) -> int:
     if program is None:
         raise RigError("etcdctl is missing: apt-get install etcd-client")
     with ExitStack() as stack:
-        source, *targets = [stack.enter_context(_etcd(folder / f"etcd{number}")) for number in range(3)]
-        _fill(program, source)
+        source, *targets = [stack.enter_context(_run_etcd(folder / f"etcd{number}")) for number in range(3)]
+        _fill_etcd(program, source)
         byte_counts = []
         for reads_far, target in zip((True, False), targets, strict=True):
             relay = WanLink(source if reads_far else target, background, delay_s=0)
@@ -104,7 +104,7 @@ def _mirror(folder: Path, background: Background) -> int:
             ]
             with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as mirror:
                 try:
-                    _wait(lambda target=target: _count(program, target) == KEYS)  # type: ignore[misc]  # bind
+                    _wait_for_etcd(lambda target=target: _count_etcd_keys(program, target) == KEYS)  # type: ignore[misc]  # bind
                 finally:
                     mirror.kill()
             byte_counts.append(relay.passed)
@@ -112,7 +112,7 @@ def _mirror(folder: Path, background: Background) -> int:
 
 
 @contextmanager
-def _etcd(folder: Path) -> Iterator[int]:
+def _run_etcd(folder: Path) -> Iterator[int]:
     port, peers = free_port(), free_port()
     client, peer = f"http://{LOOPBACK}:{port}", f"http://{LOOPBACK}:{peers}"
     command = [
@@ -133,16 +133,16 @@ def _etcd(folder: Path) -> Iterator[int]:
             proc.kill()
 
 
-def _fill(program: str, port: int) -> None:
-    pairs = list(_contents().items())
-    _wait(lambda: _count(program, port) == 0)
+def _fill_etcd(program: str, port: int) -> None:
+    pairs = list(_generate_recipes().items())
+    _wait_for_etcd(lambda: _count_etcd_keys(program, port) == 0)
     for at in range(0, KEYS, BATCH_SIZE):
         puts = "\n".join(f"put {key.decode()} {value.decode()}" for key, value in pairs[at : at + BATCH_SIZE])
         command = [program, f"--endpoints={LOOPBACK}:{port}", "txn"]
         subprocess.run(command, input=f"\n{puts}\n\n\n".encode(), check=True, capture_output=True)
 
 
-def _count(program: str, port: int) -> int:
+def _count_etcd_keys(program: str, port: int) -> int:
     """Return the number of keys in etcd, or -1 while it does not respond."""
     command = [
         program,
@@ -157,7 +157,7 @@ def _count(program: str, port: int) -> int:
     return int(json.loads(output).get("count", 0)) if output else -1
 
 
-def _wait(is_done: Callable[[], bool]) -> None:
+def _wait_for_etcd(is_done: Callable[[], bool]) -> None:
     ends_s = time.monotonic() + WITHIN_S
     while not is_done():
         if time.monotonic() > ends_s:
@@ -168,7 +168,7 @@ def _wait(is_done: Callable[[], bool]) -> None:
 # Gateway sites
 
 
-class _Site:
+class _InMemorySite:
     """A site with an in-memory store and the real inter-site connections."""
 
     def __init__(self, name: str, files: TlsFiles) -> None:
@@ -213,42 +213,42 @@ class _Site:
             task.cancel()
         await asyncio.gather(*self.tasks, return_exceptions=True)
 
-    async def write(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
+    async def write_keys(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
         """Write the keys in transactions of `BATCH_SIZE`."""
         for at in range(0, len(pairs), BATCH_SIZE):
             puts = tuple([Put(*pair) for pair in pairs[at : at + BATCH_SIZE]])
             await self.engine.change(Transaction((), puts))
 
-    def contents(self) -> dict[bytes, bytes]:
+    def read_contents(self) -> dict[bytes, bytes]:
         """Return the site's keys and values."""
         return {key: item.value for key, item in self.copy.range(b"\x01")}
 
 
-async def _sites(folder: Path, background: Background) -> tuple[int, int]:
+async def _measure_site_sync_bytes(folder: Path, background: Background) -> tuple[int, int]:
     """Return the bytes transferred when both sites know their last positions, and when they do not."""
     authority = Authority(folder, "sites")
     sites = []
     for name in SITES:
         cert, key = authority.issue(name, dns=site_name(name))
-        sites.append(_Site(name, TlsFiles(ca=authority.file, cert=cert, key_file=key)))
+        sites.append(_InMemorySite(name, TlsFiles(ca=authority.file, cert=cert, key_file=key)))
     north, south = sites
     lines = [
         await asyncio.to_thread(WanLink, await site.listen(), background, delay_s=0)
         for site in (north, south)
     ]
 
-    async def synchronise() -> int:
+    async def measure_sync_bytes() -> int:
         """Connect the sites and return the bytes transferred until their contents are equal."""
         before = sum(line.passed for line in lines)
         await north.start_replication("south", lines[1].address)
         await south.start_replication("north", lines[0].address)
-        await _until(lambda: north.contents() == south.contents() != {})
+        await _wait_until(lambda: north.read_contents() == south.read_contents() != {})
         await asyncio.sleep(QUIET_S)
         return sum(line.passed for line in lines) - before
 
-    rng, contents = random.Random(2), list(_contents().items())
-    await north.write(contents)
-    await synchronise()
+    rng, contents = random.Random(2), list(_generate_recipes().items())
+    await north.write_keys(contents)
+    await measure_sync_bytes()
     byte_counts = []
     for forgets in (False, True):
         for site in sites:
@@ -256,14 +256,14 @@ async def _sites(folder: Path, background: Background) -> tuple[int, int]:
             if forgets:
                 other = SITES[site.name == SITES[0]].encode()
                 await site.engine.change(Put(RECEIVED + other, b"\x93\xa0\x80\x80"))
-        await north.write([(key, _value(rng)) for key, _ in rng.sample(contents, CHANGED)])
-        byte_counts.append(await synchronise())
+        await north.write_keys([(key, _generate_recipe(rng)) for key, _ in rng.sample(contents, CHANGED)])
+        byte_counts.append(await measure_sync_bytes())
     for site in sites:
         await site.stop()
     return byte_counts[0], byte_counts[1]
 
 
-async def _until(is_done: Callable[[], bool]) -> None:
+async def _wait_until(is_done: Callable[[], bool]) -> None:
     async with asyncio.timeout(WITHIN_S):
         while not is_done():  # noqa: ASYNC110 - no event to wait for
             await asyncio.sleep(0.2)

@@ -23,17 +23,17 @@ ROUNDS: Final = 5  # the fastest round is reported
 NOW_S: Final = 1_800_000_000
 
 
-def queries(folder: Path) -> Figures:
+def measure_queries(folder: Path) -> Figures:
     """Measure the CPU for the query "failed, line 3, last 10,000 s, newest first", and for the index check at
     start-up.
     """
     shutil.rmtree(folder, ignore_errors=True)
-    items, index = _pictures(), EntryIndex(folder / "labels.sqlite")
+    items, index = _generate_picture_items(), EntryIndex(folder / "labels.sqlite")
     index.sync(COUNT, items)
-    again_s = _spent_s(lambda: index.sync(COUNT, items))
-    reader, query = index.reader(), Query(_query_request())
+    again_s = _measure_cpu_s(lambda: index.sync(COUNT, items))
+    reader, query = index.reader(), Query(_build_query_request())
     match_count = len(query.run(reader, may_read=lambda _: True).entries)
-    ms = 1000 * min(_spent_s(lambda: query.run(reader, may_read=lambda _: True)) for _ in range(ROUNDS))
+    ms = 1000 * min(_measure_cpu_s(lambda: query.run(reader, may_read=lambda _: True)) for _ in range(ROUNDS))
     reader.close()
     index.close()
     return Figures(
@@ -49,7 +49,7 @@ def queries(folder: Path) -> Figures:
     )
 
 
-def _pictures() -> dict[bytes, Item]:
+def _generate_picture_items() -> dict[bytes, Item]:
     rng, items = random.Random(1), dict[bytes, Item]()
     for number in range(COUNT):
         labels = {"result": "failed" if rng.random() < 0.02 else "passed", "line": rng.randrange(10)}
@@ -62,7 +62,7 @@ def _pictures() -> dict[bytes, Item]:
     return items
 
 
-def _query_request() -> schema.QueryRequest:
+def _build_query_request() -> schema.QueryRequest:
     request = schema.QueryRequest()
     for label, comparison in (
         ("result", schema.COMPARISON_EQUAL),
@@ -78,7 +78,7 @@ def _query_request() -> schema.QueryRequest:
     return request
 
 
-def _spent_s(work: Callable[[], object]) -> float:
+def _measure_cpu_s(work: Callable[[], object]) -> float:
     began_s = time.thread_time()
     work()
     return time.thread_time() - began_s

@@ -22,13 +22,13 @@ WINDOW = 4000  # maximum number of unacknowledged PUBLISH packets
 encode = msgspec.json.Encoder().encode
 
 
-class Broker(asyncio.Protocol):
+class BrokerConnection(asyncio.Protocol):
     """The MQTT connection, which publishes with QoS 1 and counts acknowledgements."""
 
     def __init__(self) -> None:
         self.ready = asyncio.get_running_loop().create_future()
         self.in_flight, self.identifier = 0, 0
-        self.waiting: list[Plant] = []
+        self.waiting: list[PlantConnection] = []
         self.parts: list[bytes] = []
         self.rest = b""
 
@@ -64,10 +64,10 @@ class Broker(asyncio.Protocol):
         self.parts.clear()
 
 
-class Plant(asyncio.Protocol):
+class PlantConnection(asyncio.Protocol):
     """A Modbus connection that reads its units in rotation, with DEPTH requests in flight."""
 
-    def __init__(self, broker: Broker, units: list[int], registers: int, depth: int) -> None:
+    def __init__(self, broker: BrokerConnection, units: list[int], registers: int, depth: int) -> None:
         self.broker, self.depth, self.owed, self.at, self.buffer, self.count = broker, depth, 0, 0, b"", 0
         self.size = 9 + 2 * registers
         self.unpack = struct.Struct(f">{registers}H").unpack_from
@@ -111,19 +111,19 @@ class Plant(asyncio.Protocol):
                 self.owed += complete
 
 
-def _same(plant: Plant) -> Plant:
+def _return_connection(plant: PlantConnection) -> PlantConnection:
     return plant
 
 
 async def main(mqtt_port: int, devices: int, registers: int, depth: int, ports: list[int]) -> None:
     """Poll until killed."""
     loop = asyncio.get_running_loop()
-    _, broker = await loop.create_connection(Broker, "127.0.0.1", mqtt_port)
+    _, broker = await loop.create_connection(BrokerConnection, "127.0.0.1", mqtt_port)
     await broker.ready
     for number, port in enumerate(ports):
         units = list(range(number + 1, devices + 1, len(ports)))
-        plant = Plant(broker, units, registers, depth)
-        await loop.create_connection(partial(_same, plant), "127.0.0.1", port)
+        plant = PlantConnection(broker, units, registers, depth)
+        await loop.create_connection(partial(_return_connection, plant), "127.0.0.1", port)
     await loop.create_future()
 
 

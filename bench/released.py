@@ -36,7 +36,7 @@ def unpack_release(folder: Path) -> Path:
     return folder
 
 
-def _start(
+def _start_gateway(
     stack: ExitStack, code: str, programs: Programs, folder: Path, spec: SiteSpec, plan: Plan
 ) -> tuple[Proc, CheckerProc, float]:
     """Start a gateway with its own plant, broker and checker.
@@ -60,7 +60,7 @@ def _start(
     return gateway, check, gateway.usage().cpu_s
 
 
-def compare_with_release(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_against_release(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Run both versions at the same time with default settings, alternating which starts first."""
     release = unpack_release(folder / "release")
     codes = {
@@ -76,7 +76,7 @@ def compare_with_release(programs: Programs, folder: Path, plan: Plan) -> Figure
         for round_number in range(ROUNDS):
             with ExitStack() as stack:
                 gateways = {
-                    name: _start(
+                    name: _start_gateway(
                         stack, codes[name], programs, folder / f"{devices}-{round_number}-{name}", spec, plan
                     )
                     for name in sorted(codes, reverse=bool(round_number % 2))

@@ -56,7 +56,7 @@ class _HealthPoller(threading.Thread):
         connection.close()
 
 
-def reload(folder: Path, plan: Plan) -> Figures:
+def measure_reloads(folder: Path, plan: Plan) -> Figures:
     """Measure the CPU time and slowest HTTP response during reloads.
 
     The gateway's devices and broker are unreachable.
@@ -64,10 +64,10 @@ def reload(folder: Path, plan: Plan) -> Figures:
     tags = TAGS if plan.window_s > 10 else TAGS_QUICK
     site = folder / "large"
     with closed_port() as port:
-        return _measure(site, _write(site, tags, port), tags, folder, plan)
+        return _measure_site_reloads(site, _write_site_config(site, tags, port), tags, folder, plan)
 
 
-def _measure(site: Path, changing: Path, tags: int, folder: Path, plan: Plan) -> Figures:
+def _measure_site_reloads(site: Path, changing: Path, tags: int, folder: Path, plan: Plan) -> Figures:
     command: list[str | Path] = [GATEWAY, "run", site, "--state", folder / "large-state"]
     with running("large", command, folder=folder) as subject:
         log = folder / "large.err"
@@ -83,13 +83,17 @@ def _measure(site: Path, changing: Path, tags: int, folder: Path, plan: Plan) ->
         time.sleep(plan.settle_s)
         poller = _HealthPoller(int(match[1]))
         before_mb = subject.usage().rss_mb
-        same_s, same_slowest_s = _reload(subject, poller, lambda: count_in_log("configuration unchanged"))
+        same_s, same_slowest_s = _measure_one_reload(
+            subject, poller, lambda: count_in_log("configuration unchanged")
+        )
         spent, slowest = [], 0.0
         for number in range(ROUNDS):
             text = changing.read_text()
             old, new = ("uint16", "int16") if number % 2 == 0 else ("int16", "uint16")
             changing.write_text(text.replace(f"type: {old}", f"type: {new}", 1))
-            cpu_s, slowest_s = _reload(subject, poller, lambda: count_in_log("configuration applied"))
+            cpu_s, slowest_s = _measure_one_reload(
+                subject, poller, lambda: count_in_log("configuration applied")
+            )
             spent.append(cpu_s)
             slowest = max(slowest, slowest_s)
         poller.is_over = True
@@ -113,7 +117,9 @@ def _measure(site: Path, changing: Path, tags: int, folder: Path, plan: Plan) ->
     )
 
 
-def _reload(subject: Proc, poller: _HealthPoller, count: Callable[[], int]) -> tuple[float, float]:
+def _measure_one_reload(
+    subject: Proc, poller: _HealthPoller, count: Callable[[], int]
+) -> tuple[float, float]:
     """Trigger a reload. Return its CPU time and the slowest response, in seconds."""
     done, before_s = count(), subject.usage().cpu_s
     poller.slowest_s = 0.0
@@ -131,7 +137,7 @@ def closed_port() -> Iterator[int]:
         yield bound.getsockname()[1]
 
 
-def _write(site: Path, tags: int, port: int) -> Path:
+def _write_site_config(site: Path, tags: int, port: int) -> Path:
     """Write a configuration whose devices and broker use the closed `port`, and return one of its device
     files.
     """

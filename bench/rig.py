@@ -77,10 +77,10 @@ class Proc:
             )
         self.last_line = b""
         self.first_line = threading.Event()
-        self._reader = threading.Thread(target=self._read, daemon=True)
+        self._reader = threading.Thread(target=self._read_output, daemon=True)
         self._reader.start()
 
-    def _read(self) -> None:
+    def _read_output(self) -> None:
         assert self._popen.stdout is not None
         for line in self._popen.stdout:
             self.last_line = line

@@ -20,7 +20,7 @@ from typing import Any
 
 import msgspec
 
-from bench.commander import CommandFigures, drive
+from bench.commander import CommandFigures, send_commands
 from bench.formula import Mode
 from bench.rig import (
     ROOT,
@@ -211,16 +211,16 @@ def measure(
         sent = None
         if commands:
             with fdatasync_probe(folder) as took_ms:
-                sent = drive(mqtt_broker.port, devices=units, count=commands)
+                sent = send_commands(mqtt_broker.port, devices=units, count=commands)
         rest_s = plan.window_s - (time.monotonic_ns() - before.usage.t_ns) / 1e9
         time.sleep(max(rest_s, 0.0))
         after = Snapshot(subject, load, check, mqtt_broker.pid)
-        figures = _between(row, before, after)
+        figures = _compute_figures(row, before, after)
         if is_timed:
             time.sleep(0.3)  # the checker's last arrivals reach its file with its next snapshot
             load.counters()
             figures.latency_ms = percentiles(
-                _latencies(load.reads_log, check.arrivals, since_ns=before.usage.t_ns)
+                _compute_latencies(load.reads_log, check.arrivals, since_ns=before.usage.t_ns)
             )
         if sent is not None:
             wait_for(
@@ -230,7 +230,7 @@ def measure(
                 load.proc,
             )
             figures.commands = sent.figures
-            figures.command_ms = percentiles(_command_latencies(load.writes_log, sent.sent_ns))
+            figures.command_ms = percentiles(_compute_command_latencies(load.writes_log, sent.sent_ns))
             figures.broker_ms = percentiles(sent.echoes_ms)
             figures.fdatasync_ms = percentiles(took_ms)
     return figures
@@ -249,7 +249,7 @@ class Snapshot:
         self.broker_t_ns = time.monotonic_ns()
 
 
-def _between(row: str, before: Snapshot, after: Snapshot) -> Figures:
+def _compute_figures(row: str, before: Snapshot, after: Snapshot) -> Figures:
     seconds = (after.usage.t_ns - before.usage.t_ns) / 1e9
     cpu_s = after.usage.cpu_s - before.usage.cpu_s
     load_s = (after.load["t_ns"] - before.load["t_ns"]) / 1e9
@@ -283,25 +283,25 @@ def _between(row: str, before: Snapshot, after: Snapshot) -> Figures:
     )
 
 
-def _records(path: Path, form: str) -> list[tuple[Any, ...]]:
+def _read_records(path: Path, form: str) -> list[tuple[Any, ...]]:
     data = path.read_bytes()
     record = struct.Struct(form)
     return list(record.iter_unpack(data[: len(data) // record.size * record.size]))
 
 
-def _latencies(reads_log: Path, arrivals: Path, *, since_ns: int) -> list[float]:
+def _compute_latencies(reads_log: Path, arrivals: Path, *, since_ns: int) -> list[float]:
     """Return the latencies in ms from the device's response to the subscriber's receipt of the message."""
-    read_times = {(unit, read): t_ns for unit, _, read, t_ns in _records(reads_log, "<HHIQ")}
+    read_times = {(unit, read): t_ns for unit, _, read, t_ns in _read_records(reads_log, "<HHIQ")}
     return [
         (t_ns - read_times[unit, read]) / 1e6
-        for unit, _, read, t_ns in _records(arrivals, "<HHIQ")
+        for unit, _, read, t_ns in _read_records(arrivals, "<HHIQ")
         if t_ns >= since_ns and (unit, read) in read_times
     ]
 
 
-def _command_latencies(writes_log: Path, sent_ns: dict[tuple[int, int], int]) -> list[float]:
+def _compute_command_latencies(writes_log: Path, sent_ns: dict[tuple[int, int], int]) -> list[float]:
     """Return the latencies in ms from sending a command to the device's receipt of the write."""
-    written = {(unit, value): t_ns for unit, _, value, _, t_ns in _records(writes_log, "<HHHHQ")}
+    written = {(unit, value): t_ns for unit, _, value, _, t_ns in _read_records(writes_log, "<HHHHQ")}
     return [(written[key] - t_ns) / 1e6 for key, t_ns in sent_ns.items() if key in written]
 
 
@@ -313,7 +313,7 @@ def fdatasync_probe(folder: Path) -> Iterator[list[float]]:
     took_ms: list[float] = []
     is_over = threading.Event()
 
-    def probe() -> None:
+    def measure_syncs() -> None:
         descriptor = os.open(folder / "fdatasync.probe", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
         try:
             while not is_over.wait(0.02):
@@ -324,7 +324,7 @@ def fdatasync_probe(folder: Path) -> Iterator[list[float]]:
         finally:
             os.close(descriptor)
 
-    thread = threading.Thread(target=probe)
+    thread = threading.Thread(target=measure_syncs)
     thread.start()
     try:
         yield took_ms

@@ -52,7 +52,7 @@ print(kb() - empty)
 """
 
 
-def client(folder: Path, plan: Plan) -> Figures:
+def measure_client(folder: Path, plan: Plan) -> Figures:
     """Measure CPU per request, upload time, memory, and the bytes needed to fetch only changed points."""
     if PEERS["smpclient"].find() is None:
         raise RigError("smpclient is missing: script/setup --test installs it")
@@ -63,10 +63,14 @@ def client(folder: Path, plan: Plan) -> Figures:
     with running("board", command, folder=folder) as board:
         if not board.first_line.wait(30):
             raise RigError(f"the simulated board did not start: {board.errors}")
-        _measure(port, figures, REQUESTS if plan.window_s > 10 else REQUESTS // 4)
-    ours_kb = _memory(LOADED, ("drivers.rtos.driver", "drivers.rtos.config", "drivers.rtos.assemble"))
-    theirs_kb = _memory((), ("smpclient", "smpclient.transport.udp", "smpclient.requests.os_management"))
-    changed, all_points = _octets()
+        _measure_both_clients(port, figures, REQUESTS if plan.window_s > 10 else REQUESTS // 4)
+    ours_kb = _measure_import_memory_kb(
+        LOADED, ("drivers.rtos.driver", "drivers.rtos.config", "drivers.rtos.assemble")
+    )
+    theirs_kb = _measure_import_memory_kb(
+        (), ("smpclient", "smpclient.transport.udp", "smpclient.requests.os_management")
+    )
+    changed, all_points = _measure_fetch_bytes()
     figures.extra |= {"memory x": ours_kb / theirs_kb, "octets x": changed / all_points}
     figures.lines += [
         f"memory added: {ours_kb:,} kB, smpclient {theirs_kb:,} kB ({ours_kb / theirs_kb:.2f} x)",
@@ -78,7 +82,7 @@ def client(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def agent(folder: Path, plan: Plan) -> Figures:
+def measure_agent(folder: Path, plan: Plan) -> Figures:
     """Measure the agent's size, and whether requests make a 10 ms job miss its deadline."""
     for name in ("arm-none-eabi-gcc", "qemu-system-arm"):
         if PEERS[name].find() is None:
@@ -102,14 +106,14 @@ def agent(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-class Times(NamedTuple):
+class ClientTimes(NamedTuple):
     """The request and upload times of one client."""
 
     request_us: float  # CPU time per request
     upload_s: float
 
 
-def _measure(port: int, figures: Figures, requests: int) -> None:
+def _measure_both_clients(port: int, figures: Figures, requests: int) -> None:
     """Measure both clients alternately, so that a busy machine slows both.
 
     Each runs on its usual event loop.
@@ -127,7 +131,7 @@ def _measure(port: int, figures: Figures, requests: int) -> None:
     ]
 
 
-async def _measure_gateway(port: int, requests: int) -> Times:
+async def _measure_gateway(port: int, requests: int) -> ClientTimes:
     board = Board("bench", UdpOpener(LOOPBACK, port), clock=SystemClock())
     is_open = asyncio.Event()
     connection_task = asyncio.create_task(board.keep(up=is_open.set))
@@ -138,15 +142,15 @@ async def _measure_gateway(port: int, requests: int) -> Times:
         await board.request(0, 0, {"d": "x"}, is_write=True)
     request_us = (time.process_time() - before_s) * 1e6 / requests
     before_s = time.perf_counter()
-    await images.upload(board, read_image(_image()))
+    await images.upload(board, read_image(_build_firmware_image()))
     upload_s = time.perf_counter() - before_s
     await images.erase(board)
     connection_task.cancel()
     await asyncio.wait([connection_task])
-    return Times(request_us, upload_s)
+    return ClientTimes(request_us, upload_s)
 
 
-async def _measure_smpclient(port: int, requests: int) -> Times:
+async def _measure_smpclient(port: int, requests: int) -> ClientTimes:
     from smpclient import SMPClient
     from smpclient.requests import os_management as system
     from smpclient.transport.udp import SMPUDPTransport
@@ -160,25 +164,25 @@ async def _measure_smpclient(port: int, requests: int) -> Times:
             await client.request(system.EchoWrite(d="x"))
         request_us = (time.process_time() - before_s) * 1e6 / requests
         before_s = time.perf_counter()
-        async for _ in client.upload(_image()):
+        async for _ in client.upload(_build_firmware_image()):
             pass
-        return Times(request_us, time.perf_counter() - before_s)
+        return ClientTimes(request_us, time.perf_counter() - before_s)
 
 
-def _image() -> bytes:
+def _build_firmware_image() -> bytes:
     header = struct.pack("<IIHHIIBBHII", 0x96F3B83D, 0, 32, 0, IMAGE_BYTES, 0, 2, 0, 0, 0, 0)
     program = header + bytes(IMAGE_BYTES)
     return program + struct.pack("<HHHH", 0x6907, 40, 0x10, 32) + hashlib.sha256(program).digest()
 
 
-def _memory(before: Sequence[str], modules: Sequence[str]) -> int:
+def _measure_import_memory_kb(before: Sequence[str], modules: Sequence[str]) -> int:
     """Return how many kB a process grows by importing the second list of modules after the first."""
     command = [sys.executable, "-c", _RSS, ",".join(before), ",".join(modules)]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
     return int(done.stdout)
 
 
-class _Counting:
+class _FewChangesApplication:
     """An `Application` in which only a few points change."""
 
     def __init__(self) -> None:
@@ -194,34 +198,34 @@ class _Counting:
         return False
 
 
-def _octets() -> tuple[int, int]:
+def _measure_fetch_bytes() -> tuple[int, int]:
     """Return the bytes of requests and responses needed to fetch the changed points, and to
     fetch all points.
     """
-    application = _Counting()
+    application = _FewChangesApplication()
     points = tuple(PointPlan(name=f"point {number}") for number in range(POINTS))
     board = SimulatedBoard(
         Firmware(name="bench", points=points), lambda: application, random_bytes=os.urandom
     )
 
-    def fetch(cursor: int) -> tuple[int, int]:
+    def fetch_points(cursor: int) -> tuple[int, int]:
         total, body = 0, {"more": 1}
         while "more" in body:
             request = write_message(Message(READ, GROUP, VALUES, 1, {"from": cursor}), version=1)
             reply = board.handle(request, 1000)
             assert reply is not None
             total += len(request) + len(reply)
-            body = _body(reply)
+            body = _parse_reply_body(reply)
             cursor = body["cursor"]
         return total, cursor
 
-    all_points, cursor = fetch(0)
+    all_points, cursor = fetch_points(0)
     application.round += 1
-    changed, _ = fetch(cursor)
+    changed, _ = fetch_points(cursor)
     return changed, all_points
 
 
-def _body(reply: bytes) -> dict[str, Any]:
+def _parse_reply_body(reply: bytes) -> dict[str, Any]:
     from firmware_bridge.wire.message import read_message
 
     return dict(read_message(reply).body)

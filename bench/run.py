@@ -52,14 +52,14 @@ from bench import (
     storage,
     windows,
 )
-from bench.features import features
+from bench.features import describe_features
 from bench.formula import Mode
 from bench.report import NEURON, Goal, evaluate_goals, table
 from bench.rig import ROOT, Programs, RigError, compile_programs
 from bench.rows import Figures, Plan, ceiling, floor, gateway, measure, naive, raw
 from bench.sites import SiteSpec, Topics
-from bench.telegraf import telegraf
-from bench.translation import translation
+from bench.telegraf import make_telegraf_launcher
+from bench.translation import measure_translation
 
 FULL = Plan(window_s=15.0, settle_s=3.0)
 # scans are aggregated every 192 s, after an initial history query
@@ -89,8 +89,12 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
         "floor 1s": lambda: row(
             "floor 1s", floor(programs, plan, period_ms=1000), mode=Mode.ALL, is_timed=True
         ),
-        "telegraf": lambda: row("telegraf", telegraf(folder, plan, interval="20ms"), mode=Mode.ALL),
-        "telegraf 1s": lambda: row("telegraf 1s", telegraf(folder, plan, interval="1s"), mode=Mode.ALL),
+        "telegraf": lambda: row(
+            "telegraf", make_telegraf_launcher(folder, plan, interval="20ms"), mode=Mode.ALL
+        ),
+        "telegraf 1s": lambda: row(
+            "telegraf 1s", make_telegraf_launcher(folder, plan, interval="1s"), mode=Mode.ALL
+        ),
         "as shipped": lambda: row("as shipped", gateway(replace(flat, in_flight=1)), mode=Mode.ALL),
         "device all": lambda: row("device all", gateway(flat), mode=Mode.ALL),
         "device tenth": lambda: row("device tenth", gateway(flat), mode=Mode.TENTH),
@@ -105,59 +109,59 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
             mode=Mode.ALL,
             commands=plan.commands,
         ),
-        "costs": lambda: costs.costs(folder / "costs", plan),
-        "first release": lambda: released.compare_with_release(programs, folder / "first-release", plan),
-        "serial line": lambda: serial_line.serial_line(folder / "serial-line", plan),
-        "modbus client": lambda: modbus.client(programs, folder, plan),
-        "modbus decode": lambda: modbus.decoding(folder, plan),
-        "modbus server": lambda: modbus.server(programs, folder, plan),
-        "rtu framer": lambda: modbus.framing(folder, plan),
-        "iec104 client": lambda: iec104.client(folder, plan),
-        "iec104 server": lambda: iec104_server.server(programs, folder, plan),
-        "dnp3 master": lambda: dnp3.master(folder / "dnp3", plan),
-        "dnp3 outstation": lambda: dnp3_server.server(programs, folder, plan),
-        "opcua client": lambda: opcua_client.client(plan),
-        "opcua notifications": lambda: opcua_notifications.notifications(plan),
-        "opcua server": lambda: opcua_server.server(programs, folder, plan),
-        "dicom": lambda: dicom.images(programs, folder / "dicom", plan),
-        "windows": lambda: windows.windows(plan),
-        "shadows": lambda: shadows.shadows(plan),
-        "windows site": lambda: windows.on_a_site(
+        "costs": lambda: costs.measure_costs(folder / "costs", plan),
+        "first release": lambda: released.measure_against_release(programs, folder / "first-release", plan),
+        "serial line": lambda: serial_line.measure_serial_line(folder / "serial-line", plan),
+        "modbus client": lambda: modbus.measure_clients(programs, folder, plan),
+        "modbus decode": lambda: modbus.measure_decoding(folder, plan),
+        "modbus server": lambda: modbus.measure_servers(programs, folder, plan),
+        "rtu framer": lambda: modbus.measure_rtu_framing(folder, plan),
+        "iec104 client": lambda: iec104.measure_clients(folder, plan),
+        "iec104 server": lambda: iec104_server.measure_server(programs, folder, plan),
+        "dnp3 master": lambda: dnp3.measure_masters(folder / "dnp3", plan),
+        "dnp3 outstation": lambda: dnp3_server.measure_outstation(programs, folder, plan),
+        "opcua client": lambda: opcua_client.measure_opcua_clients(plan),
+        "opcua notifications": lambda: opcua_notifications.measure_notifications(plan),
+        "opcua server": lambda: opcua_server.measure_server(programs, folder, plan),
+        "dicom": lambda: dicom.measure_dicom(programs, folder / "dicom", plan),
+        "windows": lambda: windows.measure_windows(plan),
+        "shadows": lambda: shadows.measure_sync_bytes(plan),
+        "windows site": lambda: windows.measure_on_site(
             lambda name, spec: row(name, gateway(spec), mode=Mode.ALL), second
         ),
-        "windows on all tags": lambda: windows.on_all_tags(
+        "windows on all tags": lambda: windows.measure_on_all_tags(
             lambda name, spec: row(name, gateway(spec), mode=Mode.ALL, plan=LONG), second
         ),
-        "slow lines": lambda: slow_lines.slow_lines(programs, folder / "slow-lines", plan),
-        "can decoding": lambda: can_signals.decoding(plan),
-        "can bus": lambda: can_bus.full_bus(folder / "can-bus", plan),
+        "slow lines": lambda: slow_lines.measure_slow_lines(programs, folder / "slow-lines", plan),
+        "can decoding": lambda: can_signals.measure_decoding(plan),
+        "can bus": lambda: can_bus.measure_full_bus(folder / "can-bus", plan),
         "can beside modbus": lambda: can_bus.measure_with_modbus(programs, folder / "can-modbus", plan),
-        "can adapter": lambda: can_bus.adapter(plan),
-        "can latency": lambda: can_latency.latency(folder / "can-latency", plan),
-        "fhir validation": lambda: fhir.validation(plan),
-        "fhir examples": lambda: fhir.examples(folder / "fhir", plan),
-        "hl7 reading": lambda: hl7.reading(plan),
-        "hl7 source": lambda: hl7.source(folder / "hl7", plan),
+        "can adapter": lambda: can_bus.measure_adapters(plan),
+        "can latency": lambda: can_latency.measure_latency(folder / "can-latency", plan),
+        "fhir validation": lambda: fhir.measure_validation(plan),
+        "fhir examples": lambda: fhir.measure_examples(folder / "fhir", plan),
+        "hl7 reading": lambda: hl7.measure_parsing(plan),
+        "hl7 source": lambda: hl7.measure_receiving(folder / "hl7", plan),
         "hl7 beside modbus": lambda: hl7.measure_polling_jitter(programs, folder / "hl7-modbus", plan),
-        "rtos client": lambda: rtos.client(folder / "rtos", plan),
-        "rtos agent": lambda: rtos.agent(folder / "rtos-agent", plan),
-        "sparkplug data": lambda: sparkplug.data(folder, plan),
-        "translation": lambda: translation(folder / "translation", plan),
-        "journal": lambda: durable.commits(folder, plan),
-        "replay": lambda: durable.replay(folder, plan),
-        "start-up": lambda: durable.start_up(programs, folder, plan),
-        "storage": lambda: storage.storage(folder / "storage", plan),
-        "sites": lambda: attached_sites.attached_sites(folder / "sites", plan),
-        "queries": lambda: queries.queries(folder / "queries"),
-        "outages": lambda: outages.outages(folder / "outages"),
-        "fleet server": lambda: fleet_server.fleet_server(folder / "fleet-server"),
-        "fleet swarm": lambda: fleet_swarm.fleet_swarm(folder / "fleet-swarm"),
-        "fleet switch": lambda: fleet_switch.fleet_switch(folder / "fleet-switch"),
-        "objects": lambda: objects.objects(programs, folder / "objects", plan),
-        "console": lambda: console.console(programs, folder / "console", plan),
-        "console pages": lambda: console_pages.console_pages(programs, folder / "console-pages"),
-        "fleet bytes": lambda: fleet_bytes.fleet_bytes(folder / "fleet-bytes"),
-        "reload": lambda: reloading.reload(folder, plan),
+        "rtos client": lambda: rtos.measure_client(folder / "rtos", plan),
+        "rtos agent": lambda: rtos.measure_agent(folder / "rtos-agent", plan),
+        "sparkplug data": lambda: sparkplug.measure_encoding(folder, plan),
+        "translation": lambda: measure_translation(folder / "translation", plan),
+        "journal": lambda: durable.measure_commits(folder, plan),
+        "replay": lambda: durable.measure_replay(folder, plan),
+        "start-up": lambda: durable.measure_start_up(programs, folder, plan),
+        "storage": lambda: storage.measure_storage(folder / "storage", plan),
+        "sites": lambda: attached_sites.measure_write_rates(folder / "sites", plan),
+        "queries": lambda: queries.measure_queries(folder / "queries"),
+        "outages": lambda: outages.measure_resync_bytes(folder / "outages"),
+        "fleet server": lambda: fleet_server.measure_servers(folder / "fleet-server"),
+        "fleet swarm": lambda: fleet_swarm.measure_swarm_update(folder / "fleet-swarm"),
+        "fleet switch": lambda: fleet_switch.measure_release_switch(folder / "fleet-switch"),
+        "objects": lambda: objects.measure_uploads(programs, folder / "objects", plan),
+        "console": lambda: console.measure_console(programs, folder / "console", plan),
+        "console pages": lambda: console_pages.measure_pages(programs, folder / "console-pages"),
+        "fleet bytes": lambda: fleet_bytes.measure_update_bytes(folder / "fleet-bytes"),
+        "reload": lambda: reloading.measure_reloads(folder, plan),
     }
 
 
@@ -202,7 +206,7 @@ def main() -> int:
     print(table(measured, goals, failed=failed, machine=_machine()))
     if "floor" in measured:
         print(NEURON)
-    print(f"features enabled: {features()}")
+    print(f"features enabled: {describe_features()}")
     print(f"written to {_write(measured, goals, failed)}")
     broken = [goal for goal in goals if goal.is_gate and goal.is_met is False]
     wrong_rows = [name for name, figures in measured.items() if figures.wrong]

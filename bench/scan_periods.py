@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 _READ: Final = struct.Struct("<HHIQ")  # unit, register, read number, time
 
 
-class Span(NamedTuple):
+class TimeSpan(NamedTuple):
     """An interval on the monotonic clock."""
 
     since_ns: int
@@ -32,13 +32,13 @@ class ScanPeriods(NamedTuple):
         return {"period p50 x": self.p50_ms / alone.p50_ms, "period p95 x": self.p95_ms / alone.p95_ms}
 
 
-def scan_periods(log: Path, spans: Iterable[Span]) -> ScanPeriods:
+def compute_scan_periods(log: Path, spans: Iterable[TimeSpan]) -> ScanPeriods:
     """Return the scan periods of all devices within `spans`.
 
     `log` is the read log of a plant with `logs_reads`.
     """
     spans, data = list(spans), log.read_bytes()
-    reads_ns: dict[tuple[int, Span], list[int]] = {}
+    reads_ns: dict[tuple[int, TimeSpan], list[int]] = {}
     for unit, _, _, when_ns in _READ.iter_unpack(data[: len(data) // _READ.size * _READ.size]):
         for span in spans:
             if span.since_ns <= when_ns < span.until_ns:

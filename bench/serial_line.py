@@ -24,18 +24,18 @@ SETTLE_S: Final = 10.0  # time for the gateway to detect the dead meter
 WRITE_INTERVAL_S: Final = 1.0007  # interval between writes, so that each hits a different phase of a request
 
 
-def serial_line(folder: Path, plan: Plan) -> Figures:
+def measure_serial_line(folder: Path, plan: Plan) -> Figures:
     """Compare continuous scanning with the line's capacity, while writing once a second."""
     figures = Figures(row="serial line")
     meters = Meters(baud=BAUD, dead={DEAD})
-    gateway = Gateway(folder, _site(meters.port))
+    gateway = Gateway(folder, _build_site_config(meters.port))
     token = gateway.config_dir / "hmi.token"
     token.write_text(f"{TOKEN}\n")
     token.chmod(0o600)
     try:
         gateway.start()
         time.sleep(SETTLE_S)
-        _measure(gateway, meters, figures, for_s=2 * plan.window_s)
+        _measure_scans_and_writes(gateway, meters, figures, for_s=2 * plan.window_s)
         gateway.stop()
     finally:
         gateway.kill()
@@ -44,12 +44,12 @@ def serial_line(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _measure(gateway: Gateway, meters: Meters, figures: Figures, *, for_s: float) -> None:
+def _measure_scans_and_writes(gateway: Gateway, meters: Meters, figures: Figures, *, for_s: float) -> None:
     began_ns, command_times_ns = time.monotonic_ns(), []
     while time.monotonic_ns() < began_ns + for_s * 1e9:
         time.sleep(WRITE_INTERVAL_S)
         command_times_ns.append(time.monotonic_ns())
-        _write(gateway, len(command_times_ns))
+        _send_write_command(gateway, len(command_times_ns))
     took_s = (time.monotonic_ns() - began_ns) / 1e9
     reads = Counter(
         response.unit
@@ -73,7 +73,7 @@ def _measure(gateway: Gateway, meters: Meters, figures: Figures, *, for_s: float
     ]
 
 
-def _write(gateway: Gateway, value: int) -> None:
+def _send_write_command(gateway: Gateway, value: int) -> None:
     link = http.client.HTTPConnection(*gateway.http, timeout=30)
     header = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
     link.request("POST", f"/v1/commands/d{value % len(LIVING) + 1}/t3", json.dumps(value), header)
@@ -83,7 +83,7 @@ def _write(gateway: Gateway, value: int) -> None:
     assert response.status == 200, body
 
 
-def _site(port: str) -> dict[str, Any]:
+def _build_site_config(port: str) -> dict[str, Any]:
     tags = {f"t{at}": {"at": f"hr:{at}", "type": "uint16"} for at in range(REGISTERS)}
     tags["t3"]["write"] = {"verify": "none"}  # type: ignore[assignment]  # nested dict
     return {

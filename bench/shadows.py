@@ -36,13 +36,13 @@ print(json.dumps([len(update), there.get("shadow", type=Map).to_py()]))
 """
 
 
-def shadows(plan: Plan) -> Figures:  # noqa: ARG001 - needs no time window
+def measure_sync_bytes(plan: Plan) -> Figures:  # noqa: ARG001 - needs no time window
     """Measure the bytes for the shadow and for pycrdt, and their ratio."""
     figures = Figures(row="shadows")
     rng = random.Random(20)
     paths = [f"reported/tag-{number}" for number in range(PATHS)]
     changes = [(rng.choice(paths), round(rng.random() * 100, 1)) for _ in range(CHANGES)]
-    own_bytes, values = _synchronise(paths, changes)
+    own_bytes, values = _measure_shadow_sync(paths, changes)
     figures.wrong = sum([values[path] != value for path, value in dict(changes).items()])
     figures.lines.append(f"{CHANGES} changes of {PATHS} paths: {own_bytes} bytes")
     if PEERS.exists() and shutil.which(PEERS) is not None:
@@ -60,7 +60,7 @@ def shadows(plan: Plan) -> Figures:  # noqa: ARG001 - needs no time window
     return figures
 
 
-def _synchronise(paths: list[str], changes: list[tuple[str, float]]) -> tuple[int, dict[str, float]]:
+def _measure_shadow_sync(paths: list[str], changes: list[tuple[str, float]]) -> tuple[int, dict[str, float]]:
     """Synchronise two shadows after `changes`.
 
     Return the bytes of all messages, including replies, and the final values.

@@ -42,7 +42,7 @@ class DocumentCount:
         self.counts["arrived"] += 1
 
 
-async def simulate(folder: Path) -> None:
+async def run_simulators(folder: Path) -> None:
     """Run the simulators until the process is terminated."""
     site, count = load(folder / "site", kinds()), DocumentCount()
     if (documents := site.section(DocumentsSpec)) is not None:  # folders and uplinks need no simulated peer
@@ -67,4 +67,4 @@ async def simulate(folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(simulate(Path(sys.argv[1])))
+    asyncio.run(run_simulators(Path(sys.argv[1])))

@@ -26,7 +26,7 @@ DEVICES, REGISTERS = 20, 100
 PROCESS: Final = 80  # percentage of the bandwidth for small messages; large ones get the rest
 
 
-def slow_lines(programs: Programs, folder: Path, plan: Plan) -> Figures:  # noqa: ARG001 - fixed duration
+def measure_slow_lines(programs: Programs, folder: Path, plan: Plan) -> Figures:  # noqa: ARG001 - fixed duration
     """Measure the largest error of the bandwidth estimate in percent, and of the shares in percent of the
     bandwidth.
     """
@@ -42,11 +42,11 @@ def slow_lines(programs: Programs, folder: Path, plan: Plan) -> Figures:  # noqa
         ):
             wire = SlowWire(background, middle.port, bytes_per_s=STEPS["2G"], delay_s=0.05)
             listener = PahoListener(middle.port, "bench/#", clean=True)
-            gateway = Gateway(folder / "gateway", _site(load.ports[0], wire.port))
+            gateway = Gateway(folder / "gateway", _build_site_config(load.ports[0], wire.port))
             try:
                 gateway.start()
                 gateway.await_connected("cloud")
-                _measure(wire, gateway, listener, figures)
+                _measure_bandwidth_steps(wire, gateway, listener, figures)
                 gateway.stop()
             finally:
                 gateway.kill()
@@ -56,7 +56,9 @@ def slow_lines(programs: Programs, folder: Path, plan: Plan) -> Figures:  # noqa
     return figures
 
 
-def _measure(wire: SlowWire, gateway: Gateway, listener: PahoListener, figures: Figures) -> None:
+def _measure_bandwidth_steps(
+    wire: SlowWire, gateway: Gateway, listener: PahoListener, figures: Figures
+) -> None:
     worst = off = 0.0
     for name, bytes_per_s in STEPS.items():
         wire.bytes_per_s = bytes_per_s
@@ -67,7 +69,7 @@ def _measure(wire: SlowWire, gateway: Gateway, listener: PahoListener, figures: 
         time.sleep(max(MEASURE_S, MEASURE_BYTES / bytes_per_s))
         actual = (wire.carried_bytes - before) / (time.monotonic() - started)
         worst = max(worst, abs(estimated / actual - 1) * 100)
-        share = _small_share(listener)
+        share = _compute_small_message_percent(listener)
         if name in SHARED:
             off = max(off, abs(share - PROCESS))
         figures.lines.append(
@@ -78,7 +80,7 @@ def _measure(wire: SlowWire, gateway: Gateway, listener: PahoListener, figures: 
     figures.extra["share percent"] = off
 
 
-def _small_share(listener: PahoListener) -> float:
+def _compute_small_message_percent(listener: PahoListener) -> float:
     """Return the percentage of received bytes that were in small messages."""
     sizes: dict[bool, int] = {True: 0, False: 0}
     for message in tuple(listener.heard):
@@ -86,7 +88,7 @@ def _small_share(listener: PahoListener) -> float:
     return 100 * sizes[True] / max(1, sum(sizes.values()))
 
 
-def _site(plant_port: int, broker_port: int) -> dict[str, Any]:
+def _build_site_config(plant_port: int, broker_port: int) -> dict[str, Any]:
     """Return a configuration that produces more data in each traffic class than the network
     link can carry.
     """

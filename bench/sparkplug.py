@@ -26,11 +26,11 @@ NOW_NS: Final = 1_700_000_000_000_000_000
 PACKAGE: Final = "org.eclipse.tahu.protobuf"
 
 
-def data(_folder: Path, plan: Plan) -> Figures:
+def measure_encoding(_folder: Path, plan: Plan) -> Figures:
     """Measure the CPU time per metric in batches of 100, for floats, a typical mixture, and counters."""
     rounds = 2_000 if plan.window_s > 10 else 500
     figures = Figures(row="sparkplug data")
-    message = message_class()
+    message = build_payload_class()
     for name, kinds, int_value in (
         ("floats", (ValueType.FLOAT,), 0),
         ("mixed", (ValueType.FLOAT, ValueType.INT, ValueType.BOOL, ValueType.FLOAT), 1234),
@@ -38,9 +38,9 @@ def data(_folder: Path, plan: Plan) -> Figures:
     ):
         node, batch, birth = build_edge_node(kinds, int_value)
         objects = ProtobufEncoder(message, birth)
-        figures.wrong += objects.differences(encode_with_gateway(node, batch), batch)
-        ours_us = _best_us(partial(encode_with_gateway, node, batch), rounds)
-        theirs_us = _best_us(partial(objects.encode, batch), rounds // 4)
+        figures.wrong += objects.count_differences(encode_with_gateway(node, batch), batch)
+        ours_us = _measure_best_us_per_metric(partial(encode_with_gateway, node, batch), rounds)
+        theirs_us = _measure_best_us_per_metric(partial(objects.encode, batch), rounds // 4)
         figures.extra |= {f"{name} us": ours_us, f"{name} x": theirs_us / ours_us}
         figures.lines.append(
             f"CPU per metric in DDATA of {METRICS} {name}: gateway {ours_us:.2f} us, protobuf "
@@ -82,7 +82,7 @@ class ProtobufEncoder:
         payload.seq = 1
         return bytes(payload.SerializeToString())
 
-    def differences(self, payload: bytes, batch: Batch) -> int:
+    def count_differences(self, payload: bytes, batch: Batch) -> int:
         """Return the number of metrics in `payload` that differ from this encoder's output for `batch`."""
         actual, expected = self._message(), self._message()
         actual.ParseFromString(payload)
@@ -90,18 +90,18 @@ class ProtobufEncoder:
         return sum(metric != other for metric, other in zip(actual.metrics, expected.metrics, strict=True))
 
 
-def message_class() -> Callable[[], Any]:
+def build_payload_class() -> Callable[[], Any]:
     """Return the protobuf runtime's class for `Payload` of the official schema."""
     file = descriptor_pb2.FileDescriptorProto(name="sparkplug_b.proto", package=PACKAGE, syntax="proto2")
     for struct, fields in SCHEMA.items():
-        _describe(file.message_type.add(name=struct.__name__), fields)
+        _add_field_descriptors(file.message_type.add(name=struct.__name__), fields)
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
     name = f"{PACKAGE}.{Payload.__name__}"
     return message_factory.GetMessageClass(pool.FindMessageTypeByName(name))  # type: ignore[no-any-return]  # untyped
 
 
-def _describe(message: Any, fields: Mapping[int, Any]) -> None:
+def _add_field_descriptors(message: Any, fields: Mapping[int, Any]) -> None:
     kinds = descriptor_pb2.FieldDescriptorProto
     if any(field.is_oneof for field in fields.values()):
         message.oneof_decl.add(name="value")
@@ -132,7 +132,7 @@ def build_edge_node(kinds: tuple[ValueType, ...], whole: int) -> tuple[EdgeNode,
     return node, batch, birth
 
 
-def _best_us(work: Callable[[], object], rounds: int) -> float:
+def _measure_best_us_per_metric(work: Callable[[], object], rounds: int) -> float:
     """Return the best CPU time per metric over all rounds, in µs."""
     best = float("inf")
     for _ in range(ROUNDS):

@@ -56,7 +56,7 @@ run(main())
 """
 
 
-def storage(folder: Path, plan: Plan) -> Figures:
+def measure_storage(folder: Path, plan: Plan) -> Figures:
     """Compare the CPU of reads with a bare server that sends as many bytes, and the write rate with the
     native client.
     """
@@ -74,15 +74,16 @@ def storage(folder: Path, plan: Plan) -> Figures:
         platform.start()
         assert platform.process is not None
         rights = platform.metadata()
-        response, mismatches = run(_prepare(platform.address, rights))
+        response, mismatches = run(_write_keys_to_read(platform.address, rights))
         figures.wrong = mismatches
-        bare_pid, bare_port = stack.enter_context(_bare(response))
+        bare_pid, bare_port = stack.enter_context(_run_bare_server(response))
         bare = f"127.0.0.1:{bare_port}", "Read", _READ.SerializeToString(), bare_pid
         single = platform.address, "Read", _READ.SerializeToString(), platform.process.pid
         many = platform.address, "ReadMany", _READ_MANY.SerializeToString(), platform.process.pid
         span_s = plan.window_s / (3 * ROUNDS)
         rounds = [
-            [run(_cost_us(*target, rights, span_s)) for target in (bare, single, many)] for _ in range(ROUNDS)
+            [run(_measure_call_cpu_us(*target, rights, span_s)) for target in (bare, single, many)]
+            for _ in range(ROUNDS)
         ]
         bare_us, single_us, many_us = (statistics.median(costs) for costs in zip(*rounds, strict=True))
         figures.extra["read x"] = statistics.median(round_[1] / round_[0] for round_ in rounds)
@@ -93,7 +94,7 @@ def storage(folder: Path, plan: Plan) -> Figures:
         )
         span_s = plan.window_s / (4 * ROUNDS)
         for programs, name in ((1, f"{CLIENTS} tasks"), (CLIENTS, f"{CLIENTS} programs")):
-            rates = [run(_write_both(members, platform, span_s, programs)) for _ in range(ROUNDS)]
+            rates = [run(_measure_write_rates(members, platform, span_s, programs)) for _ in range(ROUNDS)]
             sdk, native = (statistics.median(samples) for samples in zip(*rates, strict=True))
             figures.extra[f"write x, {name}"] = statistics.median(
                 sdk_rate / other for sdk_rate, other in rates
@@ -103,7 +104,7 @@ def storage(folder: Path, plan: Plan) -> Figures:
 
 
 @contextmanager
-def _bare(response: bytes) -> Iterator[tuple[int, int]]:
+def _run_bare_server(response: bytes) -> Iterator[tuple[int, int]]:
     """Run a bare gRPC server that always returns the given response. Yield its process id and port."""
     command = [sys.executable, "-c", _BARE, response.hex()]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=ROOT) as process:
@@ -114,7 +115,7 @@ def _bare(response: bytes) -> Iterator[tuple[int, int]]:
             process.kill()
 
 
-async def _prepare(address: str, rights: Metadata) -> tuple[bytes, int]:
+async def _write_keys_to_read(address: str, rights: Metadata) -> tuple[bytes, int]:
     """Write the keys to read. Return one encoded response and the number of wrong values read back."""
     async with grpc.aio.insecure_channel(address) as channel:
         write = channel.unary_unary(f"{_SERVICE}WriteMany")
@@ -134,19 +135,19 @@ async def _prepare(address: str, rights: Metadata) -> tuple[bytes, int]:
     return response, sum(entry.value != VALUE for entry in entries)
 
 
-async def _cost_us(
+async def _measure_call_cpu_us(
     address: str, method: str, request: bytes, pid: int, rights: Metadata, span_s: float
 ) -> float:
     """Return the server's CPU time per call in µs, with 16 concurrent clients."""
     async with grpc.aio.insecure_channel(address) as channel:
         call = channel.unary_unary(f"{_SERVICE}{method}")
-        await _repeat(lambda _: call(request, metadata=rights), 16, span_s / 5)
-        before_ns = _cpu_ns(pid)
-        calls = await _repeat(lambda _: call(request, metadata=rights), 16, span_s)
-        return (_cpu_ns(pid) - before_ns) / calls / 1000
+        await _call_repeatedly(lambda _: call(request, metadata=rights), 16, span_s / 5)
+        before_ns = _read_cpu_ns(pid)
+        calls = await _call_repeatedly(lambda _: call(request, metadata=rights), 16, span_s)
+        return (_read_cpu_ns(pid) - before_ns) / calls / 1000
 
 
-async def _write_both(
+async def _measure_write_rates(
     members: Members, platform: Storage, span_s: float, programs: int
 ) -> tuple[float, float]:
     """Return the writes per second of the Python SDK and of the native client, with 64 tasks spread over
@@ -158,35 +159,39 @@ async def _write_both(
         clients = [AsyncClient(platform.address, application=name, secret=secret) for _ in range(programs)]
         for client in clients:
             await stack.enter_async_context(client)
-        rates.append(await _rate(lambda at: clients[at % programs].write(f"w{at}", VALUE), span_s))
+        rates.append(
+            await _measure_write_rate(lambda at: clients[at % programs].write(f"w{at}", VALUE), span_s)
+        )
     async with AsyncExitStack() as stack:
         native = [await stack.enter_async_context(members.client()) for _ in range(programs)]
-        rates.append(await _rate(lambda at: native[at % programs].put(b"w%d" % at, VALUE), span_s))
+        rates.append(
+            await _measure_write_rate(lambda at: native[at % programs].put(b"w%d" % at, VALUE), span_s)
+        )
     return rates[0], rates[1]
 
 
-async def _rate(write: Callable[[int], Awaitable[object]], span_s: float) -> float:
-    await _repeat(write, CLIENTS, span_s / 5)
-    return await _repeat(write, CLIENTS, span_s) / span_s
+async def _measure_write_rate(write: Callable[[int], Awaitable[object]], span_s: float) -> float:
+    await _call_repeatedly(write, CLIENTS, span_s / 5)
+    return await _call_repeatedly(write, CLIENTS, span_s) / span_s
 
 
-async def _repeat(call: Callable[[int], Awaitable[object]], clients: int, span_s: float) -> int:
+async def _call_repeatedly(call: Callable[[int], Awaitable[object]], clients: int, span_s: float) -> int:
     """Call a function repeatedly from `clients` tasks for `span_s`, and return the total number of completed
     calls.
     """
     until_s, count = time.monotonic() + span_s, 0
 
-    async def client(number: int) -> None:
+    async def call_until_deadline(number: int) -> None:
         nonlocal count
         while time.monotonic() < until_s:
             await call(number)
             count += 1
 
-    await asyncio.gather(*[client(number) for number in range(clients)])
+    await asyncio.gather(*[call_until_deadline(number) for number in range(clients)])
     return count
 
 
-def _cpu_ns(pid: int) -> int:
+def _read_cpu_ns(pid: int) -> int:
     """Return the CPU time of all threads of a process."""
     return sum(
         int((task / "schedstat").read_text().split()[0]) for task in Path(f"/proc/{pid}/task").iterdir()

@@ -23,8 +23,8 @@ from typing import Any, Final
 import grpc
 import msgspec
 
-from bench.cluster import Etcd, etcd_program
-from bench.etcd import fields, varint
+from bench.cluster import EtcdCluster, find_etcd_program
+from bench.etcd import decode_fields, encode_varint
 from bench.rig import RigError, Usage, usage_of
 from gateway.aio.loop import run
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
@@ -40,7 +40,7 @@ CPU_RATIO_MAX: Final = 5.0  # goal for four times as many keys
 KEY_BYTES_MAX: Final = 700  # goal for a gateway and its storage process together
 
 
-class Entry(msgspec.Struct, frozen=True):
+class GeneratedEntry(msgspec.Struct, frozen=True):
     """One generated key."""
 
     key: str
@@ -49,12 +49,12 @@ class Entry(msgspec.Struct, frozen=True):
     result: str
 
 
-def calls(first: int, end: int) -> Iterator[list[Entry]]:
+def generate_entry_batches(first: int, end: int) -> Iterator[list[GeneratedEntry]]:
     """Yield the entries of each call. The same range always gives the same entries."""
     for start in range(first, end, CALL_KEYS):
         rng = random.Random(start)
         yield [
-            Entry(
+            GeneratedEntry(
                 f"orders/{rng.getrandbits(64):016x}",
                 rng.randbytes(VALUE_BYTES),
                 rng.randrange(20),
@@ -64,17 +64,17 @@ def calls(first: int, end: int) -> Iterator[list[Entry]]:
         ]
 
 
-def _service(channel: object) -> Any:
+def _make_storage_stub(channel: object) -> Any:
     return StorageServiceStub(channel)  # type: ignore[no-untyped-call]  # generated without annotations
 
 
 async def write_to_gateway(storage: Storage, first: int, end: int) -> None:
     """Write keys through the platform, and wait until its index has them."""
-    remaining, revision = calls(first, end), 0
+    remaining, revision = generate_entry_batches(first, end), 0
     async with grpc.aio.insecure_channel(storage.address) as channel:
-        service = _service(channel)
+        service = _make_storage_stub(channel)
 
-        async def write() -> None:
+        async def write_batches() -> None:
             nonlocal revision
             for entries in remaining:
                 request = messages.WriteManyRequest()
@@ -85,21 +85,21 @@ async def write_to_gateway(storage: Storage, first: int, end: int) -> None:
                 response = await service.WriteMany(request, metadata=storage.metadata(), timeout=TIMEOUT_S)
                 revision = max(revision, response.revision)
 
-        await asyncio.gather(*(write() for _ in range(WRITERS)))
+        await asyncio.gather(*(write_batches() for _ in range(WRITERS)))
     await check_gateway(storage, end, revision)
 
 
 async def check_gateway(storage: Storage, end: int, revision: int = 0) -> None:
     """Read a sample of the keys, and find one through the index. Raises `RigError`."""
-    sample = [next(calls(start, end))[0] for start in range(0, end, CALL_KEYS * 10)][-1000:]
+    sample = [next(generate_entry_batches(start, end))[0] for start in range(0, end, CALL_KEYS * 10)][-1000:]
     async with grpc.aio.insecure_channel(storage.address) as channel:
         request = messages.ReadManyRequest(keys=[entry.key for entry in sample])
-        read = await _service(channel).ReadMany(request, metadata=storage.metadata())
+        read = await _make_storage_stub(channel).ReadMany(request, metadata=storage.metadata())
         query = messages.QueryRequest(min_revision=revision)
         query.range.prefix = sample[-1].key
         while True:
             try:
-                query_result = await _service(channel).Query(query, metadata=storage.metadata())
+                query_result = await _make_storage_stub(channel).Query(query, metadata=storage.metadata())
                 break
             except grpc.aio.AioRpcError as error:
                 # UNAVAILABLE means that the index is not ready yet
@@ -112,31 +112,33 @@ async def check_gateway(storage: Storage, end: int, revision: int = 0) -> None:
         raise RigError("the gateway returned values that differ from those written")
 
 
-async def write_to_etcd(etcd: Etcd, first: int, end: int) -> None:
+async def write_to_etcd(etcd: EtcdCluster, first: int, end: int) -> None:
     """Write the same keys with `KV.Txn`."""
-    remaining = calls(first, end)
+    remaining = generate_entry_batches(first, end)
 
-    def field(number: int, data: bytes) -> bytes:
-        return bytes((number << 3 | 2,)) + varint(len(data)) + data
+    def encode_field(number: int, data: bytes) -> bytes:
+        return bytes((number << 3 | 2,)) + encode_varint(len(data)) + data
 
-    def put(entry: Entry) -> bytes:
+    def encode_put(entry: GeneratedEntry) -> bytes:
         labels = f"line={entry.line},result={entry.result}".encode()
-        return field(2, field(2, field(1, entry.key.encode()) + field(2, entry.value + labels)))
+        return encode_field(
+            2, encode_field(2, encode_field(1, entry.key.encode()) + encode_field(2, entry.value + labels))
+        )
 
-    async def write() -> None:
-        client = await etcd.leader()
+    async def write_batches() -> None:
+        client = await etcd.connect_to_leader()
         try:
             for entries in remaining:
-                response = await client.call(b"/etcdserverpb.KV/Txn", b"".join(map(put, entries)))
-                if dict(fields(response)).get(2) != 1:
+                response = await client.call(b"/etcdserverpb.KV/Txn", b"".join(map(encode_put, entries)))
+                if dict(decode_fields(response)).get(2) != 1:
                     raise RigError("etcd did not apply a transaction")
         finally:
             client.close()
 
-    await asyncio.gather(*(write() for _ in range(WRITERS)))
+    await asyncio.gather(*(write_batches() for _ in range(WRITERS)))
 
 
-def measure(
+def measure_store(
     name: str, pids: Mapping[str, int], write: Callable[[int, int], Awaitable[None]], keys: int
 ) -> tuple[float, float]:
     """Fill one store and print its rows. Return the CPU ratio and the bytes per key."""
@@ -169,14 +171,14 @@ async def _await_work(work: Awaitable[None]) -> None:
 
 
 @contextmanager
-def slowest_responses(storage: Storage) -> Iterator[None]:
+def measure_slowest_responses(storage: Storage) -> Iterator[None]:
     """Poll both processes ten times a second and print the slowest response, which bounds their event loop
     pauses.
     """
     stop, longest_s = Event(), {"gateway": 0.0, "storage": 0.0}
     read = messages.ReadManyRequest(keys=["absent"], freshness=messages.FRESHNESS_MAY_BE_OLD)
 
-    def poll(process: str, request: Callable[[], object]) -> None:
+    def poll_process(process: str, request: Callable[[], object]) -> None:
         while not stop.wait(0.1):
             began_s, before_s = time.monotonic(), longest_s[process]
             longest_s[process] = float("inf")  # stays if the request fails
@@ -184,12 +186,12 @@ def slowest_responses(storage: Storage) -> Iterator[None]:
             longest_s[process] = max(before_s, time.monotonic() - began_s)
 
     with grpc.insecure_channel(storage.address) as channel:
-        service = _service(channel)
+        service = _make_storage_stub(channel)
         requests: dict[str, Callable[[], object]] = {
             "gateway": lambda: storage.gateway.get("/healthz"),
             "storage": lambda: service.ReadMany(read, metadata=storage.metadata()),
         }
-        threads = [Thread(target=poll, args=pair) for pair in requests.items()]
+        threads = [Thread(target=poll_process, args=pair) for pair in requests.items()]
         for thread in threads:
             thread.start()
         try:
@@ -201,7 +203,7 @@ def slowest_responses(storage: Storage) -> Iterator[None]:
     print("  slowest response: " + ", ".join(f"{name} {took_s:.2f} s" for name, took_s in longest_s.items()))
 
 
-def restart(members: Members, storage: Storage, keys: int) -> None:
+def measure_restart(members: Members, storage: Storage, keys: int) -> None:
     """Restart both processes, and print how long it takes until reads and queries work."""
     storage.stop()
     storage.gateway.stop()
@@ -217,14 +219,14 @@ def restart(members: Members, storage: Storage, keys: int) -> None:
     reads_s = time.monotonic() - began_s
     run(check_gateway(storage, keys))
     print(f"  restart: reads after {reads_s:.0f} s, queries after {time.monotonic() - began_s:.0f} s")
-    for process, pid in _pids(storage).items():
+    for process, pid in _get_pids(storage).items():
         usage = usage_of(pid)
         print(
             f"    {process}: {usage.cpu_s:.0f} s of CPU, {usage.rss_mb:.0f} MB, peak {usage.peak_mb:.0f} MB"
         )
 
 
-def _pids(storage: Storage) -> dict[str, int]:
+def _get_pids(storage: Storage) -> dict[str, int]:
     assert storage.process is not None
     return {"run": storage.gateway.running.pid, "storage": storage.process.pid}
 
@@ -238,7 +240,7 @@ def main() -> int:
     )
     parser.add_argument("--restart", action="store_true", help="also measure a start with all keys")
     options = parser.parse_args()
-    keys, program = options.keys, etcd_program()
+    keys, program = options.keys, find_etcd_program()
     if keys <= 0 or keys % (4 * CALL_KEYS):
         parser.error(f"--keys: found {keys}, expected a positive multiple of {4 * CALL_KEYS}")
     print(
@@ -256,16 +258,18 @@ def main() -> int:
             stack.callback(storage.kill)
             storage.start()
             storage.metadata()
-            with slowest_responses(storage):
-                ratio, size = measure("gateway", _pids(storage), partial(write_to_gateway, storage), keys)
+            with measure_slowest_responses(storage):
+                ratio, size = measure_store(
+                    "gateway", _get_pids(storage), partial(write_to_gateway, storage), keys
+                )
             if members.leader() != leader:
                 print("  the leader has changed")
             if options.restart:
-                restart(members, storage, keys)
+                measure_restart(members, storage, keys)
         with ExitStack() as stack:
-            etcd = Etcd(folder, members, program, stack)
+            etcd = EtcdCluster(folder, members, program, stack)
             run(write_to_etcd(etcd, 0, 0))  # waits for a leader
-            measure("etcd", {"etcd": etcd.leader_pid}, partial(write_to_etcd, etcd), keys)
+            measure_store("etcd", {"etcd": etcd.leader_pid}, partial(write_to_etcd, etcd), keys)
     for title, result, goal in (("CPU ratio", ratio, CPU_RATIO_MAX), ("bytes/key", size, KEY_BYTES_MAX)):
         print(f"goal: {title} <= {goal:g} ({'met' if result <= goal else 'MISSED'})")
     return 0

@@ -47,7 +47,7 @@ fields = [{fields}]
 """
 
 
-def build(folder: Path) -> Path:
+def build_telegraf(folder: Path) -> Path:
     """Build Telegraf into `folder` and return its path.
 
     The first build takes minutes; Go caches it afterwards.
@@ -61,12 +61,12 @@ def build(folder: Path) -> Path:
     return folder / "telegraf"
 
 
-def telegraf(folder: Path, plan: Plan, *, interval: str) -> Start:
+def make_telegraf_launcher(folder: Path, plan: Plan, *, interval: str) -> Start:
     """Return the launcher for Telegraf. `interval` is the period of one scan of all devices."""
-    program = build(folder / "go")  # avoids a clash with the row's own folder, `telegraf`
+    program = build_telegraf(folder / "go")  # avoids a clash with the row's own folder, `telegraf`
     fields = ", ".join(f'{{address={at}, name="r{at:03d}", type="UINT16"}}' for at in range(plan.registers))
 
-    def start(load: Plant, mqtt_port: int, row_dir: Path) -> list[str | Path]:
+    def prepare_command(load: Plant, mqtt_port: int, row_dir: Path) -> list[str | Path]:
         text = AGENT.format(interval=interval, port=mqtt_port)
         for first, port in enumerate(load.ports, 1):
             units = range(first, plan.devices + 1, len(load.ports))
@@ -76,4 +76,4 @@ def telegraf(folder: Path, plan: Plan, *, interval: str) -> Start:
         (row_dir / "telegraf.conf").write_text(text)
         return [program, "--config", row_dir / "telegraf.conf"]
 
-    return start
+    return prepare_command

@@ -48,7 +48,7 @@ publish: [{uplink: cloud, topic: "TOPIC", fields: FIELDS}]
 Naive = Callable[[Batch], Any]
 
 
-class Case(NamedTuple):
+class TranslationCase(NamedTuple):
     """One benchmark case: the gateway's function, the naive equivalent, their input batches and the number of
     wrong results.
     """
@@ -59,17 +59,19 @@ class Case(NamedTuple):
     wrong: int
 
 
-def translation(folder: Path, plan: Plan) -> Figures:
+def measure_translation(folder: Path, plan: Plan) -> Figures:
     """Measure the CPU time in µs per point, or per message if each tag has its own message."""
     passes = 40 if plan.window_s > 10 else 8
     figures = Figures(row="translation")
     for name, key, case in (
-        ("one JSON object with four fields per point", "json", _object(folder)),
-        ("one message per tag", "tag", _messages(folder)),
-        ("scaling, range and deadband", "scale", _scaling(folder)),
-        ("a conditional expression", "expression", _expression(folder)),
+        ("one JSON object with four fields per point", "json", _build_json_object_case(folder)),
+        ("one message per tag", "tag", _build_message_per_tag_case(folder)),
+        ("scaling, range and deadband", "scale", _build_scaling_case(folder)),
+        ("a conditional expression", "expression", _build_expression_case(folder)),
     ):
-        gateway_us, naive = (_us(call, case.batches, passes) for call in (case.ours, case.naive))
+        gateway_us, naive = (
+            _measure_us_per_point(call, case.batches, passes) for call in (case.ours, case.naive)
+        )
         figures.extra |= {f"{key} us": gateway_us, f"{key} x": naive / gateway_us}
         figures.wrong += case.wrong
         figures.lines.append(
@@ -78,7 +80,7 @@ def translation(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _us(call: Callable[[Batch], Any], batches: list[Batch], passes: int) -> float:
+def _measure_us_per_point(call: Callable[[Batch], Any], batches: list[Batch], passes: int) -> float:
     quickest = float("inf")
     for _ in range(ROUNDS):
         # expressions modify their batch
@@ -108,7 +110,7 @@ def _compile_config(folder: Path, *, keys: str = "scale: 0.1", topic: str = "p/{
     return compile_site(load(folder, kinds()))
 
 
-def _batches(layout: Layout, value_of: Callable[[int], float]) -> list[Batch]:
+def _build_batches(layout: Layout, value_of: Callable[[int], float]) -> list[Batch]:
     """Return test batches in which every value differs from the previous batch."""
     return [
         Batch(
@@ -122,11 +124,11 @@ def _batches(layout: Layout, value_of: Callable[[int], float]) -> list[Batch]:
     ]
 
 
-def _numbers(batch: Batch) -> tuple[float, ...]:
+def _get_float_values(batch: Batch) -> tuple[float, ...]:
     return cast("tuple[float, ...]", batch.values)
 
 
-def _route(compiled: Compiled, layout: Layout) -> Route:
+def _compile_route(compiled: Compiled, layout: Layout) -> Route:
     (route,) = RuleCompiler(compiled.site).routes(stream_name(compiled.site.publish[0]), layout)
     return route
 
@@ -134,10 +136,13 @@ def _route(compiled: Compiled, layout: Layout) -> Route:
 # Payloads
 
 
-def _object(folder: Path) -> Case:
+def _build_json_object_case(folder: Path) -> TranslationCase:
     compiled = _compile_config(folder / "object")
     (layout,) = compiled.layouts
-    messages, batches = _route(compiled, layout).messages, _batches(layout, lambda raw: raw / 10)
+    messages, batches = (
+        _compile_route(compiled, layout).messages,
+        _build_batches(layout, lambda raw: raw / 10),
+    )
     units = {point.tag: point.unit for point in layout.points}
     mismatches = 0
     for batch in batches:
@@ -146,7 +151,7 @@ def _object(folder: Path) -> Case:
         expected = {"v": values, "t": batch.received_ns // 1_000_000, "u": units}  # all are good: no "q"
         mismatches += topic != b"p/d1" or json.loads(payload) != expected
 
-    def naive(batch: Batch) -> str:
+    def translate_naively(batch: Batch) -> str:
         time_ms = batch.received_ns // 1_000_000
         return json.dumps(
             {
@@ -155,15 +160,18 @@ def _object(folder: Path) -> Case:
             }
         )
 
-    return Case(messages, naive, batches, mismatches)
+    return TranslationCase(messages, translate_naively, batches, mismatches)
 
 
-def _messages(folder: Path) -> Case:
+def _build_message_per_tag_case(folder: Path) -> TranslationCase:
     compiled = _compile_config(folder / "messages", topic="p/{device}/{tag}")
     (layout,) = compiled.layouts
-    messages, batches = _route(compiled, layout).messages, _batches(layout, lambda raw: raw / 10)
+    messages, batches = (
+        _compile_route(compiled, layout).messages,
+        _build_batches(layout, lambda raw: raw / 10),
+    )
 
-    def naive(batch: Batch) -> list[tuple[str, str]]:
+    def translate_naively(batch: Batch) -> list[tuple[str, str]]:
         time_ms = batch.received_ns // 1_000_000
         return [
             (f"p/{layout.device}/{tag}", json.dumps({"v": value, "q": "good", "t": time_ms, "u": "°C"}))
@@ -172,15 +180,17 @@ def _messages(folder: Path) -> Case:
 
     mismatches = 0
     for batch in batches:
-        for (topic, payload), (other, expected) in zip(messages(batch), naive(batch), strict=True):
+        for (topic, payload), (other, expected) in zip(
+            messages(batch), translate_naively(batch), strict=True
+        ):
             mismatches += topic.decode() != other or json.loads(payload) != json.loads(expected)
-    return Case(messages, naive, batches, mismatches)
+    return TranslationCase(messages, translate_naively, batches, mismatches)
 
 
 # Calculation
 
 
-def _scaling(folder: Path) -> Case:
+def _build_scaling_case(folder: Path) -> TranslationCase:
     """Build the case in which all values change within their deadband, so all are evaluated and none is
     reported.
     """
@@ -198,22 +208,27 @@ def _scaling(folder: Path) -> Case:
         for number in range(BATCHES)
     ]
 
-    def with_gateway(batch: Batch) -> Batch | None:
+    def translate_with_gateway(batch: Batch) -> Batch | None:
         block.apply(batch)
         return reporter.offer(batch, 0)
 
-    mismatches = int(with_gateway(_copy_batch(batches[0])) is None)  # the first batch is reported in full
+    mismatches = int(
+        translate_with_gateway(_copy_batch(batches[0])) is None
+    )  # the first batch is reported in full
     for batch in batches:
         result = _copy_batch(batch)
-        mismatches += with_gateway(result) is not None
+        mismatches += translate_with_gateway(result) is not None
         mismatches += (
-            result.values != tuple(value / 10 - 4 for value in _numbers(batch)) or result.quality != 0
+            result.values != tuple(value / 10 - 4 for value in _get_float_values(batch))
+            or result.quality != 0
         )
-    last = {tag: value / 10 - 4 for tag, value in zip(layout.index, _numbers(batches[0]), strict=True)}
+    last = {
+        tag: value / 10 - 4 for tag, value in zip(layout.index, _get_float_values(batches[0]), strict=True)
+    }
 
-    def naive(batch: Batch) -> list[Mapping[str, Any]]:
+    def translate_naively(batch: Batch) -> list[Mapping[str, Any]]:
         out: list[Mapping[str, Any]] = []
-        for tag, raw in zip(layout.index, _numbers(batch), strict=True):
+        for tag, raw in zip(layout.index, _get_float_values(batch), strict=True):
             value = raw / 10 - 4
             point = {"tag": tag, "v": value, "q": "good" if -10 <= value <= 10000 else "uncertain"}
             if abs(value - last[tag]) > 5:
@@ -221,24 +236,24 @@ def _scaling(folder: Path) -> Case:
                 out.append(point)
         return out
 
-    return Case(with_gateway, naive, batches, mismatches)
+    return TranslationCase(translate_with_gateway, translate_naively, batches, mismatches)
 
 
-def _expression(folder: Path) -> Case:
+def _build_expression_case(folder: Path) -> TranslationCase:
     compiled = _compile_config(folder / "expression", keys=f'expr: "{CONDITIONAL}"')
     (layout,) = compiled.layouts
-    block, batches = compiled.expressions.blocks[layout], _batches(layout, lambda raw: raw % 800)
+    block, batches = compiled.expressions.blocks[layout], _build_batches(layout, lambda raw: raw % 800)
     mismatches = 0
     for batch in batches:
         result = _copy_batch(batch)
         block.apply(result)
         mismatches += result.values != tuple(
-            (raw - 400) * 0.625 if raw > 400 else 0.0 for raw in _numbers(batch)
+            (raw - 400) * 0.625 if raw > 400 else 0.0 for raw in _get_float_values(batch)
         )
     code = compile(CONDITIONAL, "expression", "eval")
 
-    def naive(batch: Batch) -> dict[str, Any]:
-        pairs = zip(layout.index, _numbers(batch), strict=True)
+    def translate_naively(batch: Batch) -> dict[str, Any]:
+        pairs = zip(layout.index, _get_float_values(batch), strict=True)
         return {tag: eval(code, {"value": value}) for tag, value in pairs}
 
-    return Case(block.apply, naive, batches, mismatches)
+    return TranslationCase(block.apply, translate_naively, batches, mismatches)

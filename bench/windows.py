@@ -31,7 +31,7 @@ DEVICES, TAGS = 10, 100
 SECOND_NS: Final = 1_000_000_000
 
 
-def windows(plan: Plan) -> Figures:
+def measure_windows(plan: Plan) -> Figures:
     """Measure the CPU time per value in µs for both implementations, and their ratio."""
     figures = Figures(row="windows")
     rng = random.Random(20)
@@ -50,7 +50,7 @@ def windows(plan: Plan) -> Figures:
     return figures
 
 
-def on_all_tags(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) -> Figures:
+def measure_on_all_tags(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) -> Figures:
     """Compare a gateway with ten time-window tags per tag against one with as many extra plain tags, and one
     with neither.
 
@@ -85,7 +85,7 @@ def on_all_tags(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) ->
     return figures
 
 
-def on_a_site(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) -> Figures:
+def measure_on_site(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) -> Figures:
     """Compare a gateway with ten time-window tags per device against one without them."""
     figures = Figures(row="windows site")
     texts = [f"expr: {function}(r{number:03d}), every: 15m" for number, function in enumerate(ON_SITES)]
@@ -104,8 +104,8 @@ def on_a_site(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) -> F
 
 def _measure_gateway(scans: list[tuple[float, ...]], for_s: float) -> tuple[float, list[float]]:
     """Return the gateway's CPU time per value in µs, and one device's means for the first five minutes."""
-    sources = [_layout(f"d{number}", [f"t{tag}" for tag in range(TAGS)]) for number in range(DEVICES)]
-    groups = [_group(source, span_s) for source in sources for span_s in SPANS_S]
+    sources = [_build_layout(f"d{number}", [f"t{tag}" for tag in range(TAGS)]) for number in range(DEVICES)]
+    groups = [_build_window_group(source, span_s) for source in sources for span_s in SPANS_S]
     time_windows = TimeWindows(WindowPlan(groups=tuple(groups), zone=UTC), wall_ns=0, monotonic_ns=0)
     means: list[Value] = []
     second, values, started = 0, 0, time.process_time()
@@ -125,15 +125,17 @@ def _measure_gateway(scans: list[tuple[float, ...]], for_s: float) -> tuple[floa
     return (time.process_time() - started) / values * 1e6, [float(str(mean)) for mean in means]
 
 
-def _layout(device: str, tags: list[str]) -> Layout:
+def _build_layout(device: str, tags: list[str]) -> Layout:
     return Layout(
         device=device, scan="", points=[Point(device=device, tag=tag, type=ValueType.FLOAT) for tag in tags]
     )
 
 
-def _group(source: Layout, span_s: int) -> WindowGroup:
+def _build_window_group(source: Layout, span_s: int) -> WindowGroup:
     names = [(function, column) for function in FUNCTIONS for column in range(TAGS)]
-    layout = _layout(f"{source.device}-{span_s}", [f"{function}-{column}" for function, column in names])
+    layout = _build_layout(
+        f"{source.device}-{span_s}", [f"{function}-{column}" for function, column in names]
+    )
     tags = [
         WindowTag(function=function, source=0, column=column, inside="", text="")
         for function, column in names

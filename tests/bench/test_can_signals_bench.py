@@ -12,7 +12,7 @@ PLAN = Plan(window_s=1.0, settle_s=0.0)
 
 @pytest.mark.long
 def test_both_parts_are_measured_and_correct():
-    figures = can_signals.decoding(PLAN)
+    figures = can_signals.measure_decoding(PLAN)
     assert figures.wrong == 0
     assert len(figures.lines) == 2
     assert all(figure > 0 for figure in figures.extra.values())
@@ -24,4 +24,4 @@ def test_a_wrong_value_is_counted(monkeypatch):
         return read_dbc(text.replace("(0.125,0)", "(0.25,0)"), file)
 
     monkeypatch.setattr(can_signals, "read_dbc", read)
-    assert can_signals.decoding(PLAN).wrong > 0
+    assert can_signals.measure_decoding(PLAN).wrong > 0

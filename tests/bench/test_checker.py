@@ -5,15 +5,22 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from bench.checker import Checker, packets
-from bench.formula import MODULUS, Mode, position_of, registers_of, version_at, version_of
+from bench.checker import Checker, split_packets
+from bench.formula import (
+    MODULUS,
+    Mode,
+    compute_position,
+    compute_registers,
+    compute_version_at,
+    compute_version_in_read,
+)
 
 TAGS = [f"r{number:03d}" for number in range(100)]
 
 
 def payload(read: int, mode: Mode, *, unit: int = 7, **changed: object) -> bytes:
     """Return the device message for one read. In mode TENTH it has only the values that changed."""
-    values = dict(zip(TAGS, registers_of(read, unit=unit, count=100, mode=mode), strict=True))
+    values = dict(zip(TAGS, compute_registers(read, unit=unit, count=100, mode=mode), strict=True))
     if mode is Mode.TENTH and read > 1:
         values = {tag: value for tag, value in values.items() if int(tag[1:]) % 10 == read % 10}
     return msgspec.json.encode({"e": 1, "n": read, "v": {**values, **changed}})
@@ -22,7 +29,7 @@ def payload(read: int, mode: Mode, *, unit: int = 7, **changed: object) -> bytes
 def feed(mode: Mode, *messages: bytes, topic: bytes = b"bench/dev007") -> dict[str, int]:
     checker = Checker(mode, 100, None)
     for message in messages:
-        checker.message(topic, message, 0)
+        checker.verify_message(topic, message, 0)
     counted = msgspec.structs.asdict(checker.counters)
     return {name: counted[name] for name in ("points", "wrong", "missing", "late", "duplicates", "bad")}
 
@@ -34,13 +41,13 @@ def counts(points: int, **others: int) -> dict[str, int]:
 @pytest.mark.parametrize("mode", Mode)
 def test_each_read_has_distinct_values_that_identify_it(mode: Mode) -> None:
     for read in (1, 2, 10, 11, 12345, MODULUS - 1):
-        before, now = (registers_of(k, unit=3, count=100, mode=mode) for k in (read - 1, read))
+        before, now = (compute_registers(k, unit=3, count=100, mode=mode) for k in (read - 1, read))
         changed = [column for column in range(100) if before[column] != now[column]]
         assert changed == [column for column in range(100) if mode is Mode.ALL or column % 10 == read % 10]
-        version = read if mode is Mode.ALL else version_of(read, 4)
+        version = read if mode is Mode.ALL else compute_version_in_read(read, 4)
         residue = 0 if mode is Mode.ALL else 4
-        position = position_of(version, unit=3, residue=residue)
-        assert version_at(position, unit=3, residue=residue) == version % MODULUS
+        position = compute_position(version, unit=3, residue=residue)
+        assert compute_version_at(position, unit=3, residue=residue) == version % MODULUS
 
 
 def test_no_errors_when_every_read_arrives_once() -> None:
@@ -57,7 +64,7 @@ def test_single_wrong_value_is_detected() -> None:
 
 
 def test_values_of_two_reads_in_one_message_are_wrong() -> None:
-    old = registers_of(4, unit=7, count=100, mode=Mode.ALL)
+    old = compute_registers(4, unit=7, count=100, mode=Mode.ALL)
     assert feed(Mode.ALL, payload(5, Mode.ALL, r099=old[99]))["wrong"] == 1
 
 
@@ -78,7 +85,7 @@ def test_nulls_are_bad_not_wrong() -> None:
 
 
 def test_single_tags_are_checked_too() -> None:
-    values = {read: registers_of(read, unit=7, count=100, mode=Mode.ALL)[42] for read in (1, 2, 3)}
+    values = {read: compute_registers(read, unit=7, count=100, mode=Mode.ALL)[42] for read in (1, 2, 3)}
     messages = [msgspec.json.encode({"v": values[read]}) for read in (1, 2, 3)]
     topic = b"bench/dev007/r042"
     assert feed(Mode.ALL, *messages, topic=topic) == counts(3)
@@ -90,9 +97,9 @@ def test_single_tags_are_checked_too() -> None:
 def test_stream_is_split_into_packets() -> None:
     stream = b"\x30\x03\0\1a" + b"\x40\x02\0\7" + b"\x32" + b"\x80\x01" + bytes(128)
     expected = [(0x30, b"\0\1a"), (0x40, b"\0\7"), (0x32, bytes(128))]
-    assert packets(stream) == (expected, b"")
+    assert split_packets(stream) == (expected, b"")
     parsed, rest = [], b""
     for byte in stream:
-        more, rest = packets(rest + bytes((byte,)))
+        more, rest = split_packets(rest + bytes((byte,)))
         parsed += more
     assert parsed == expected

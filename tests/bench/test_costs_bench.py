@@ -28,7 +28,7 @@ def test_parts_cover_every_driver_and_service(tmp_path):
 @pytest.mark.long
 @pytest.mark.kills
 def test_service_in_a_separate_process_is_counted(tmp_path):
-    figures = costs.costs(tmp_path / "costs", PLAN, ["Modbus", "console"]).extra
+    figures = costs.measure_costs(tmp_path / "costs", PLAN, ["Modbus", "console"]).extra
     assert 0 < figures["Modbus percent"] < 100
     assert figures["console mb"] > figures["Modbus mb"] + 20
 
@@ -38,4 +38,4 @@ def test_service_in_a_separate_process_is_counted(tmp_path):
 def test_gateway_without_its_broker_gives_no_figure(tmp_path, monkeypatch):
     monkeypatch.setattr(costs, "BROKER_PORT", 0)
     with pytest.raises(RigError, match="MQTT is not working"):
-        costs.costs(tmp_path / "costs", PLAN, ["MQTT"])
+        costs.measure_costs(tmp_path / "costs", PLAN, ["MQTT"])

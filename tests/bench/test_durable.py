@@ -18,18 +18,18 @@ from gateway.pipeline.journal.inspection import inspect_journal, journal_directo
 def test_replay_delivers_everything_and_counts_wrong_values(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    done = journal.replay(tmp_path / "true", count=300)
+    done = journal.measure_backlog_replay(tmp_path / "true", count=300)
     assert (done.points, done.wrong) == (300 * journal.POINTS, 0)
     assert done.points_per_s > 0
-    monkeypatch.setattr(journal, "registers_of", lambda *_args, **_more: [7] * journal.POINTS)
-    assert journal.replay(tmp_path / "false", count=300).wrong == 300
+    monkeypatch.setattr(journal, "compute_registers", lambda *_args, **_more: [7] * journal.POINTS)
+    assert journal.measure_backlog_replay(tmp_path / "false", count=300).wrong == 300
 
 
 def test_commits_are_compared_with_the_bare_disk_and_sqlite(tmp_path: Path) -> None:
-    timings = journal.commits(tmp_path, together=3, seconds=0.02)
+    timings = journal.measure_commit_latencies(tmp_path, together=3, seconds=0.02)
     assert len(timings.bare) == len(timings.ours) == len(timings.sqlite) == len(timings.stream_ours) >= 1
     assert timings.ratio > 0
-    assert "3 per commit, pipelined" in journal.lines(timings)[-1]
+    assert "3 per commit, pipelined" in journal.format_commit_times(timings)[-1]
 
 
 def test_generated_backlog_is_a_valid_journal(tmp_path: Path) -> None:
@@ -38,7 +38,7 @@ def test_generated_backlog_is_a_valid_journal(tmp_path: Path) -> None:
         buffer="{max: 1GB, replay: {live_first: true}}", journal_max="2GB",
     )  # fmt: skip
     config = write_site(tmp_path / "site", spec, modbus_ports=[1502], mqtt_port=1883)
-    count, epoch = journal.fill(config, tmp_path / "state", size_bytes=10_000)
+    count, epoch = journal.write_backlog(config, tmp_path / "state", size_bytes=10_000)
     filesystem = RealFileSystem()
     views = inspect_journal(journal_directory(tmp_path / "state"), filesystem)
     records = [record for view in views for record in view.records(filesystem)]

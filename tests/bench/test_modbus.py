@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from bench import modbus, modbus_client
-from bench.formula import Mode, registers_of
-from bench.modbus_masters import Counts, Master
+from bench.formula import Mode, compute_registers
+from bench.modbus_masters import ClientTotals, MasterConnection
 from bench.rows import Figures
 from bench.sites import SiteSpec, Topics, write_site
 from drivers.modbus.scale import Scale
@@ -21,20 +21,22 @@ from gateway.pipeline.plan.kinds import kinds
 
 @pytest.mark.parametrize("scale", [None, Scale.from_factor(0.1)])
 def test_decoding_is_correct_and_reports_only_the_first_response(scale: Scale | None) -> None:
-    us, wrong = modbus._decode(30, scale=scale, deadband=50.0, moves=scale is not None)
+    us, wrong = modbus._measure_decoding_case(30, scale=scale, deadband=50.0, moves=scale is not None)
     assert us > 0
     assert wrong == 0
-    assert modbus._decode(30, scale=scale, deadband=0.0, moves=True)[1] > 0  # every response was reported
+    assert (
+        modbus._measure_decoding_case(30, scale=scale, deadband=0.0, moves=True)[1] > 0
+    )  # every response was reported
 
 
 def test_wrong_and_missing_blocks_of_a_client_are_counted() -> None:
-    blocks = [registers_of(read, unit=3, count=5, mode=Mode.ALL) for read in range(7, 20)]
-    assert modbus_client.wrong_blocks(blocks, 5, unit=3) == 0
-    assert modbus_client.wrong_blocks([*blocks[:4], *blocks[5:]], 5, unit=3) == 8
+    blocks = [compute_registers(read, unit=3, count=5, mode=Mode.ALL) for read in range(7, 20)]
+    assert modbus_client.count_wrong_blocks(blocks, 5, unit=3) == 0
+    assert modbus_client.count_wrong_blocks([*blocks[:4], *blocks[5:]], 5, unit=3) == 8
     blocks[6] = [*blocks[6][:4], 1]
-    assert modbus_client.wrong_blocks(blocks, 5, unit=3) == 1
-    assert modbus_client.wrong_blocks([], 5, unit=3) > 0
-    assert modbus_client.wrong_blocks([()], 5, unit=3) > 0  # a read with a quality other than good
+    assert modbus_client.count_wrong_blocks(blocks, 5, unit=3) == 1
+    assert modbus_client.count_wrong_blocks([], 5, unit=3) > 0
+    assert modbus_client.count_wrong_blocks([()], 5, unit=3) > 0  # a read with a quality other than good
 
 
 class _Transport:
@@ -50,10 +52,10 @@ def test_master_checks_every_response() -> None:
         body = b"".join(register.to_bytes(2) for register in registers)
         return b"\x00\x07\x00\x00\x00\x0b\x01\x03\x08" + body
 
-    counts, transport = Counts(), _Transport()
-    master = Master(counts, 4)
+    counts, transport = ClientTotals(), _Transport()
+    master = MasterConnection(counts, 4)
     master.connection_made(transport)
-    right: Any = [registers_of(read, unit=1, count=4, mode=Mode.ALL) for read in (1, 2)]
+    right: Any = [compute_registers(read, unit=1, count=4, mode=Mode.ALL) for read in (1, 2)]
     for registers in right:
         data = response(registers)
         master.data_received(data[:9])

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.formula import WRITABLE_AT, Mode, registers_of
+from bench.formula import WRITABLE_AT, Mode, compute_registers
 from bench.rig import Plant, Programs, compile_programs, plant
 from tests.timeouts import scaled_timeout
 
@@ -65,7 +65,7 @@ def test_each_read_follows_the_formula(running: tuple[Plant, Mode]) -> None:
     load, mode = running
     with socket.create_connection(("127.0.0.1", load.ports[1]), timeout=scaled_timeout(5)) as link:
         replies = exchange(link, *[read(0, 100)] * 30, read(0, 100, function=4), read(7, 2))
-    expected = [registers_of(number, unit=3, count=100, mode=mode) for number in range(1, 32)]
+    expected = [compute_registers(number, unit=3, count=100, mode=mode) for number in range(1, 32)]
     assert [values(reply) for reply in replies] == [*expected, expected[-1][7:9]]
     counted = load.counters()
     assert (counted["reads"], counted["registers"], counted["refused"]) == (32, 3102, 0)
@@ -104,4 +104,4 @@ def test_request_arriving_byte_by_byte_is_handled(running: tuple[Plant, Mode]) -
         for byte in struct.pack(">HHHB", 9, 0, 6, 1) + read(0, 4):
             link.sendall(bytes((byte,)))
         reply = link.makefile("rb").read(17)
-    assert values(reply[7:]) == registers_of(1, unit=1, count=100, mode=mode)[:4]
+    assert values(reply[7:]) == compute_registers(1, unit=1, count=100, mode=mode)[:4]

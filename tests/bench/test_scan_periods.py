@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.scan_periods import Span, scan_periods
+from bench.scan_periods import TimeSpan, compute_scan_periods
 
 
 def test_one_late_scan_in_ten_shows_in_p95_and_not_in_p50(tmp_path: Path):
@@ -17,8 +17,8 @@ def test_one_late_scan_in_ten_shows_in_p95_and_not_in_p50(tmp_path: Path):
     log.write_bytes(
         b"".join(struct.pack("<HHIQ", unit, 0, 0, ms * 1_000_000) for ms, unit in reads) + b"half"
     )
-    even = scan_periods(log, [Span(0, 500_000_000)])
-    busy = scan_periods(log, [Span(0, 500_000_000), Span(600_000_000, 11_000_000_000)])
+    even = compute_scan_periods(log, [TimeSpan(0, 500_000_000)])
+    busy = compute_scan_periods(log, [TimeSpan(0, 500_000_000), TimeSpan(600_000_000, 11_000_000_000)])
     assert even == (100.0, 100.0)
     assert busy == (100.0, 150.0)
     assert busy.ratios_to(even) == {"period p50 x": 1.0, "period p95 x": pytest.approx(1.5)}

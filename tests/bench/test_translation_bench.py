@@ -12,7 +12,7 @@ from bench.rows import Plan
 
 @pytest.mark.long
 def test_every_part_is_measured_and_correct(tmp_path: Path) -> None:
-    figures = translation.translation(tmp_path, Plan(window_s=1.0, settle_s=0.0))
+    figures = translation.measure_translation(tmp_path, Plan(window_s=1.0, settle_s=0.0))
     assert figures.wrong == 0
     assert len(figures.lines) == 4
     assert all(figure > 0 for figure in figures.extra.values())
@@ -20,5 +20,5 @@ def test_every_part_is_measured_and_correct(tmp_path: Path) -> None:
 
 def test_a_wrong_value_is_counted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(translation, "FIELDS", "{v: value, q: quality, t: received, u: label}")
-    assert translation._object(tmp_path).wrong == translation.BATCHES
-    assert translation._messages(tmp_path).wrong == translation.BATCHES * translation.POINTS
+    assert translation._build_json_object_case(tmp_path).wrong == translation.BATCHES
+    assert translation._build_message_per_tag_case(tmp_path).wrong == translation.BATCHES * translation.POINTS

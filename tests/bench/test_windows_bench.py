@@ -10,7 +10,7 @@ PLAN = Plan(window_s=0.4, settle_s=0.0)
 
 @pytest.mark.long
 def test_both_implementations_are_measured_and_agree():
-    figures = windows.windows(PLAN)
+    figures = windows.measure_windows(PLAN)
     assert figures.wrong == 0
     assert figures.extra["objects x"] > 0
     assert len(figures.lines) == 1
@@ -20,4 +20,4 @@ def test_both_implementations_are_measured_and_agree():
 def test_a_wrong_value_is_counted(monkeypatch):
     monkeypatch.setattr(windows, "SPANS_S", (600, 900))  # the object-based windows also end after ten minutes
     monkeypatch.setattr(windows, "FUNCTIONS", ("max", "min", "mean", "count", "total"))
-    assert windows.windows(PLAN).wrong > 0
+    assert windows.measure_windows(PLAN).wrong > 0
