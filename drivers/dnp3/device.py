@@ -230,8 +230,8 @@ class Device:
         self.report.track_clock(event, set_ns if self._clock.is_synchronised() else 0)
         errors = event.indications & _ERROR_INDICATIONS
         if errors:
-            self.health.reason = f"it says: {describe_indications(errors)}"
-        elif self.health.reason.startswith("it says:"):
+            self.health.reason = f"the outstation reports: {describe_indications(errors)}"
+        elif self.health.reason.startswith("the outstation reports:"):
             self.health.reason = ""
         if new & Indications.DEVICE_RESTART and self.report.should_handle(Indications.DEVICE_RESTART):
             _log.info("outstation has restarted", extra={"device": self.name})
@@ -294,7 +294,7 @@ class Device:
                 self._read_again_ns = now_ns + REREAD_NS
                 self._tasks.add(self._reads.everything())
             elif timer == "unmapped points":
-                self.intake.unmapped.tell()
+                self.intake.unmapped.log_new()
             elif timer == "missing points":
                 self._points.retry()
             elif timer == "events":

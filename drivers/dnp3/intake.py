@@ -91,7 +91,7 @@ class Intake:
         times = _times(objects) or [None] * count
         if None in columns:
             pairs = zip(objects.indexes, columns, strict=True)
-            self.unmapped.note([index for index, column in pairs if column is None], family.key)
+            self.unmapped.record([index for index, column in pairs if column is None], family.key)
         if None in columns or cause is Cause.CYCLIC:
             rows = self._rows_to_keep(columns, values, quality, cause)
             columns, values, quality = (

@@ -211,7 +211,7 @@ class Device:
             elif task == "clock":
                 self._set_clock(now_ns)
             elif task == "unmapped points":
-                self.intake.unmapped.tell()
+                self.intake.unmapped.log_new()
             elif task == "periodic":
                 self.intake.mark_overdue(received_ns=self._clock.wall_ns(), monotonic_ns=now_ns)
                 self.watch_periodic(now_ns)

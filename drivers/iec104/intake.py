@@ -272,7 +272,7 @@ class Intake:
 
     def _record_unmapped(self, asdu: Asdu, columns: list[int | None]) -> None:
         unknown = [address for address, column in zip(asdu.addresses, columns, strict=True) if column is None]
-        self.unmapped.note([address for address in unknown if address not in self._family_at])
+        self.unmapped.record([address for address in unknown if address not in self._family_at])
         for address in unknown:
             family = self._family_at.get(address)
             if family is None:

@@ -11,6 +11,7 @@ from drivers.rtos.config import FirmwareKeys, RtosDevice, RtosLink
 from drivers.rtos.writing import Target
 from gateway.config.site import DeviceSpec, LinkSpec
 from gateway.core.errors import Problem
+from gateway.core.formatting import format_count
 from gateway.core.point import Layout, ValueType
 
 
@@ -95,4 +96,4 @@ class LinkPlan(msgspec.Struct, frozen=True):
 
     def reports(self) -> str:
         """Return a summary of the link for `gateway plan`."""
-        return f"{sum(map(len, self.addresses))} board values, read over SMP"
+        return f"{format_count(sum(map(len, self.addresses)), 'board value')}, read over SMP"

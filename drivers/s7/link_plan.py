@@ -13,6 +13,7 @@ from gateway.client.link_keys import limits_of
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.config.tag import Write
 from gateway.core.errors import Problem
+from gateway.core.formatting import format_count
 from gateway.core.limit import Limit
 from gateway.core.point import Layout
 
@@ -54,4 +55,5 @@ class LinkPlan:
     def reports(self) -> str:
         """Return a summary of the link for `gateway plan`."""
         requests = sum(len(plan_blocks(variables, READ_BYTES_MIN)) for variables in self.variables.values())
-        return f"{sum(map(len, self.layouts))} variables, read with at most {requests} requests"
+        variables = format_count(sum(map(len, self.layouts)), "variable")
+        return f"{variables}, read with at most {format_count(requests, 'request')}"

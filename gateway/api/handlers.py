@@ -12,7 +12,18 @@ from gateway.api.route_table import V1
 from gateway.config.features import features
 
 SOCKET_ONLY: Final = "changes are only accepted through the socket `control` in the state directory"
-_BUILTIN_PATHS: Final = ("/healthz", "/livez", "/metrics", "/v1/points", "/v1/status", "/v1/history")
+_BUILTIN_PATHS: Final = (
+    "/healthz",
+    "/livez",
+    "/metrics",
+    "/v1/points",
+    "/v1/status",
+    "/v1/history",
+    "/v1/interventions",
+    "/v1/uplinks",
+    "/v1/commands",
+    "/v1/links/NAME/frames",
+)
 
 
 @contextlib.contextmanager
@@ -56,15 +67,15 @@ def not_served(request: Request) -> ApiError:
     if request.method not in {"GET", "HEAD"}:
         return not_allowed(f"{request.method} is not allowed here, expected GET", "GET, HEAD")
     path = request.path if request.listener in Listener.V1 else V1 + request.path
-    unconditional = [
-        prefix
-        for feature in features().usable
-        if not feature.declared.sections
-        for prefix in feature.declared.routes
-        if prefix.startswith(V1)
-    ]
-    known_paths = ", ".join((*_BUILTIN_PATHS, *unconditional, "/v1/links/NAME/frames"))
-    return ApiError(404, f"nothing at {path}; available paths: {known_paths}")
+    always, conditional = list(_BUILTIN_PATHS), ["/v1/snapshot"]
+    for feature in features().usable:
+        prefixes = (prefix for prefix in feature.declared.routes if prefix.startswith(V1))
+        (conditional if feature.declared.sections else always).extend(prefixes)
+    return ApiError(
+        404,
+        f"nothing at {path}; available paths: {', '.join(always)}; "
+        f"depending on the configuration, or only on the control socket: {', '.join(conditional)}",
+    )
 
 
 def not_allowed(reason: str, allowed: str) -> ApiError:

@@ -21,7 +21,7 @@ from gateway.terminal.text import echo
 @click.option(
     "--listen", default="", metavar="ADDRESS:PORT", help="Listen address. Default: from the configuration."
 )
-@state_option()
+@state_option(default="./state, then the installed service")
 @click.pass_context
 def console(context: click.Context, listen: str, state: Path | None) -> None:
     """Serve the web console of the local gateway.

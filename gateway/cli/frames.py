@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from gateway.core.formatting import format_count
 from gateway.terminal.parameters import parse_duration_ns
 from gateway.terminal.text import echo
 from gateway.terminal.url_option import url_option
@@ -28,7 +29,9 @@ def frames(link: str, duration: str, with_hex: bool, url: str) -> None:  # noqa:
 
     The gateway must be running.
     """
-    raise SystemExit(show_frames(link, for_s=parse_duration_ns(duration) / 1e9, with_hex=with_hex, url=url))
+    raise SystemExit(
+        show_frames(link, for_s=parse_duration_ns(duration, "--for") / 1e9, with_hex=with_hex, url=url)
+    )
 
 
 def show_frames(link: str, *, for_s: float, with_hex: bool, url: str) -> int:
@@ -60,7 +63,7 @@ def show_frames(link: str, *, for_s: float, with_hex: bool, url: str) -> int:
 
 def _print(response: Frames, since: int, *, with_hex: bool) -> int:
     if response.missed:
-        echo(f"… {response.missed} frames skipped: they arrived too fast")
+        echo(f"… {format_count(response.missed, 'frame')} skipped: they arrived too fast")
     for frame in response.frames:
         echo(_line(frame, with_hex=with_hex))
     return response.frames[-1].number if response.frames else since

@@ -139,7 +139,10 @@ def stat(directory: Path, *, is_verified: bool) -> int:
     filesystem = RealFileSystem()
     journal_dir = journal_directory(directory)
     views = inspect_journal(journal_dir, filesystem)
-    echo(f"{journal_dir}: {formatting.size(sum(view.size_bytes for view in views))} in {len(views)} lanes")
+    echo(
+        f"{journal_dir}: {formatting.size(sum(view.size_bytes for view in views))} in "
+        f"{formatting.format_count(len(views), 'lane')}"
+    )
     for view in views:
         for line in _lane_lines(view, filesystem, is_verified=is_verified):
             echo(line)
@@ -166,7 +169,8 @@ def _lane_lines(view: LaneView, filesystem: FileSystem, *, is_verified: bool) ->
     ]
     files = "1 segment" if len(view.files) == 1 else f"{len(view.files)} segments"
     yield (
-        f"lane {view.name}: {records} records, {formatting.size(view.size_bytes)} in {files}"
+        f"lane {view.name}: {formatting.format_count(records, 'record')}, "
+        f"{formatting.size(view.size_bytes)} in {files}"
         f" ({view.unsealed} not sealed)"
     )
     if times:
@@ -183,8 +187,10 @@ def _lane_lines(view: LaneView, filesystem: FileSystem, *, is_verified: bool) ->
             else f"delivered up to {_format_position(cursor.low)}"
         )
         ranges = f" and {len(cursor.ranges)} later ranges" if cursor.ranges else ""
-        dropped = f", {cursor.dropped} records dropped" if cursor.dropped else ""
-        thinned = f", {cursor.thinned} values thinned out" if cursor.thinned else ""
+        dropped = f", {formatting.format_count(cursor.dropped, 'record')} dropped" if cursor.dropped else ""
+        thinned = (
+            f", {formatting.format_count(cursor.thinned, 'value')} thinned out" if cursor.thinned else ""
+        )
         yield f"  rule {cursor.name}"
         yield f"    {progress}{ranges}{dropped}{thinned} (as last saved)"
     if is_verified:
@@ -205,7 +211,10 @@ def _epoch_lines(view: LaneView, filesystem: FileSystem) -> Iterator[str]:
     for epoch, (count, first, last) in sorted(counts.items()):
         others = last - first + 1 - count
         elsewhere = f", {others} of them not in this lane" if others else ""
-        yield f"  epoch {epoch}: {count} records, numbers {first} to {last}{elsewhere}"
+        yield (
+            f"  epoch {epoch}: {formatting.format_count(count, 'record')}, numbers {first} "
+            f"to {last}{elsewhere}"
+        )
 
 
 def _format_position(position: Position) -> str:

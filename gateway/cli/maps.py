@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from gateway.core.errors import ConfigError, GatewayError
+from gateway.core.formatting import format_count
 from gateway.terminal.parameters import configuration
 from gateway.terminal.text import echo
 
@@ -81,7 +82,7 @@ def print_maps(config: Path) -> None:
             about.checked,
             f"{about.maker} {about.model}",
         )
-    Console().print(table)
+    Console().print_table(table)
     echo("To use a map: devices: {NAME: {link: LINK, unit: 1, use: MAP}}. To show it: `gateway maps MAP`")
     if errors:
         raise ConfigError("\n".join(errors))
@@ -126,7 +127,7 @@ def print_map(name: str, config: Path) -> None:
             _describe_write(spec.model.write),
             _meaning(spec),
         )
-    Console().print(table)
+    Console().print_table(table)
 
 
 def available_maps(config: Path) -> Maps:
@@ -154,7 +155,7 @@ def load_named(name: str, config: Path) -> MapFile:
 def _case_counts(map_file: MapFile) -> str:
     counts = {kind: sum(case.example == kind for case, _ in map_file.cases) for kind in _EXAMPLES}
     parts = [f"{count} {_EXAMPLES[kind]}" for kind, count in counts.items() if count]
-    return f"{len(map_file.cases)} cases: {', '.join(parts)}" if parts else "no cases"
+    return f"{format_count(len(map_file.cases), 'case')}: {', '.join(parts)}" if parts else "no cases"
 
 
 def _meaning(spec: TagSpec) -> str:

@@ -92,7 +92,7 @@ def _request_and_print(method: str, tag: str | None, state: Path | None, **field
 def request_overrides(
     method: str, tag: str | None, state: Path | None, fields: Mapping[str, str]
 ) -> list[str]:
-    """Send an override request and return one line per override that is then active.
+    """Send an override request and return the lines to print, including each active override.
 
     Raises `GatewayError`.
     """
@@ -102,6 +102,10 @@ def request_overrides(
 
     target = PATH if tag is None else f"{PATH}/{quote(tag)}"
     overrides = msgspec.json.decode(call(method, target, state, fields), type=InterventionList).interventions
-    if not overrides:
-        return ["no manual overrides" if tag in {None, "*/*"} else f"{tag} has no manual override"]
-    return [override.describe() for override in overrides]
+    lines = [override.describe() for override in overrides]
+    if method == "DELETE":
+        return [
+            "released all manual overrides" if tag == "*/*" else f"released the manual overrides of {tag}",
+            *lines,
+        ]
+    return lines or ["no manual overrides"]

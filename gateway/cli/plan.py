@@ -45,20 +45,25 @@ def plan(config: Path, answer_time: str, share: str, card: str, endurance: str |
     from gateway.pipeline.plan.costs import link_costs
     from gateway.pipeline.plan.kinds import kinds
 
-    compiled, response_ns = compile_site(load(config, kinds())), parse_duration_ns(answer_time)
-    endurance_bytes = None if endurance is None else _parse_size(endurance.upper().removesuffix("W"))
+    compiled, response_ns = (
+        compile_site(load(config, kinds())),
+        parse_duration_ns(answer_time, "--answer-time"),
+    )
+    endurance_bytes = (
+        None if endurance is None else _parse_size(endurance.upper().removesuffix("W"), "--endurance")
+    )
     costs = link_costs(compiled, answer_ns=response_ns)
     print_plan(compiled, costs, answer_ns=response_ns)
     print_data(compiled, costs, share=_parse_share(share))
     print_wear(
         compiled,
         costs,
-        card=StorageMedium(_parse_size(card), endurance_bytes),
+        card=StorageMedium(_parse_size(card, "--card"), endurance_bytes),
         share=_parse_share(share),
     )
 
 
-def _parse_size(text: str) -> int:
+def _parse_size(text: str, option: str) -> int:
     from pydantic_core import PydanticCustomError
 
     from gateway.config.values import size_bytes
@@ -66,7 +71,7 @@ def _parse_size(text: str) -> int:
     try:
         return size_bytes(text)
     except PydanticCustomError as error:
-        raise click.BadParameter(error.message()) from None
+        raise click.BadParameter(error.message(), param_hint=[option]) from None
 
 
 def _parse_share(text: str) -> float:
@@ -76,7 +81,7 @@ def _parse_share(text: str) -> float:
     except ValueError:
         share = -1.0
     if not (text.endswith("%") and 0 < share <= 1):
-        raise click.BadParameter(f"found {text!r}, expected a percentage such as 10%")
+        raise click.BadParameter(f"found {text!r}, expected a percentage such as 10%", param_hint=["--share"])
     return share
 
 
@@ -92,8 +97,8 @@ def print_plan(compiled: Compiled, costs: list[LinkCost], *, answer_ns: int) -> 
     console = Console()
     table = Table(box=None, pad_edge=False, header_style="bold")
     for title in ("link", "scan", "every"):
-        table.add_column(title, no_wrap=True)
-    for title in ("devices", "req/scan", "registers/req", "req/s", "kB/s", "busy"):
+        table.add_column(title, no_wrap=title == "every")
+    for title in ("devices", "req/\nscan", "registers/\nreq", "req/s", "kB/s", "busy"):
         table.add_column(title, justify="right", no_wrap=True)
     for link in costs:
         for index, scan in enumerate(link.classes):
@@ -109,7 +114,7 @@ def print_plan(compiled: Compiled, costs: list[LinkCost], *, answer_ns: int) -> 
                 _busy(link) if not index else "",
             )
     if costs:
-        console.print(table)
+        console.print_table(table)
         console.print(
             f"busy: share of the time with a request in flight, assuming {answer_ns / 1e6:g} ms per request "
             "(--answer-time), plus the frame times on serial lines",
@@ -176,7 +181,7 @@ def print_data(
         return
     share_label = f"{share * 100:.3g}%"
     console.print()
-    console.print(_table(worst, usual, share_label))
+    console.print_table(_table(worst, usual, share_label))
     console.print(
         "data: IP packets in both directions, as providers count them. all: every value changes in each "
         f"scan; {share_label}: this share of the values changes (--share).",
@@ -203,8 +208,8 @@ def _table(worst: list[RuleDataRate], usual: list[RuleDataRate], share_label: st
     from gateway.pipeline.plan.data_volume import monthly_bytes_by_uplink
 
     table = Table(box=None, pad_edge=False, header_style="bold")
-    table.add_column("uplink", no_wrap=True)
-    table.add_column("rule", no_wrap=True, overflow="ellipsis", max_width=32)
+    table.add_column("uplink")
+    table.add_column("rule")
     for title in ("all: data per month", f"{share_label}: data per month"):
         table.add_column(title, justify="right", no_wrap=True)
     totals, typical_totals = dict(monthly_bytes_by_uplink(worst)), dict(monthly_bytes_by_uplink(usual))

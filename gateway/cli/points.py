@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from gateway.core.errors import GatewayError
+from gateway.core.formatting import format_count
 from gateway.terminal.parameters import config_argument
 from gateway.terminal.text import echo
 
@@ -58,4 +59,4 @@ def points(config: Path, form: str, out: Path | None) -> None:
         out.write_bytes(data)
     except OSError as error:
         raise GatewayError(f"{out}: {error.strerror or error}") from error
-    echo(f"wrote {out}: {len(signals.rows)} rows", err=True)
+    echo(f"wrote {out}: {format_count(len(signals.rows), 'row')}", err=True)

@@ -66,6 +66,7 @@ class StatusReport(msgspec.Struct, frozen=True, kw_only=True):
     reasons: tuple[str, ...] = ()  # as in `/healthz`
     warnings: tuple[str, ...] = ()
     components: tuple[ComponentStatus, ...] = ()
+    config_errors: tuple[str, ...] = ()  # why the last reload was rejected
 
 
 def summarise_status(status: Status) -> StatusReport:
@@ -81,6 +82,7 @@ def summarise_status(status: Status) -> StatusReport:
         reasons=health.reasons,
         warnings=health.warnings,
         components=status.components,
+        config_errors=status.config_errors,
     )
 
 
@@ -109,6 +111,10 @@ def render(report: StatusReport) -> Iterator[RenderableType]:
             )
             reason = component.reason or f"waiting for {component.waiting_for.replace('/', ' ', 1)}"
             yield Padding(Text(reason), (0, 0, 0, 2), expand=False)
+    if report.config_errors:
+        yield Text()
+        yield Text("The last reload was rejected; the previous configuration stays active", style="yellow")
+        yield Padding(Text("\n".join(report.config_errors)), (0, 0, 0, 2), expand=False)
 
 
 def _table(listed: Sequence[ComponentStatus], quiet: Sequence[ComponentStatus]) -> Iterator[Text]:

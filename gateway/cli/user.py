@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from gateway.core.errors import GatewayError
+from gateway.core.formatting import format_count
 from gateway.terminal.control_options import state_option
 from gateway.terminal.password import prompt_password
 from gateway.terminal.text import echo
@@ -187,7 +188,7 @@ def list_users(state: Path | None) -> None:
     users = _store(state).read()
     for name, account in sorted(users.items()):
         login_methods = ["password"] * bool(account.password) + [
-            f"{len(account.certificates)} certificates"
+            f"{format_count(len(account.certificates), 'certificate')}"
         ] * bool(account.certificates)
         also = "; reads documents" if account.reads_documents else ""
         echo(f"{name:24} {account.role:14} {', '.join(login_methods) or 'cannot log in yet'}{also}")

@@ -56,7 +56,7 @@ def print_wear(
         return
     share_label = f"{share * 100:.3g}%"
     console.print()
-    console.print(_table(worst, usual, share_label))
+    console.print_table(_table(worst, usual, share_label))
     _print_note(
         console,
         "lasts: how long values are kept while the uplink is down: until the buffer or its lane is full, or "
@@ -98,9 +98,9 @@ def _spill_note(cost: Wear) -> str:
 
 def _table(worst: Wear, usual: Wear, share_label: str) -> Table:
     table = Table(box=None, pad_edge=False, header_style="bold")
-    table.add_column("rule", no_wrap=True, overflow="ellipsis", max_width=24)
+    table.add_column("rule")
     table.add_column("lane", no_wrap=True)
-    for title in ("buffer", "all: per day", "lasts", f"{share_label}: per day", "lasts"):
+    for title in ("buffer", "all:\nper day", "lasts", f"{share_label}:\nper day", "lasts"):
         table.add_column(title, justify="right", no_wrap=True)
     for stream, typical in zip(worst.streams, usual.streams, strict=True):
         table.add_row(

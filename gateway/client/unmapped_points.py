@@ -29,7 +29,7 @@ class UnmappedPoints:
         """Whether there are addresses that have not been logged yet."""
         return bool(self._new)
 
-    def note(self, addresses: Iterable[int], kind: str = "") -> None:
+    def record(self, addresses: Iterable[int], kind: str = "") -> None:
         """Record reports of unmapped addresses. `kind` is their prefix in the configuration, such as "ai"."""
         reported = list(addresses)
         self.count += len(reported)
@@ -38,7 +38,7 @@ class UnmappedPoints:
             self._remaining -= len(new)
             self._new.setdefault(kind, set()).update(new)
 
-    def tell(self) -> None:
+    def log_new(self) -> None:
         """Log all new addresses in one line."""
         if not self._new:
             return

@@ -49,7 +49,7 @@ MemberNumbers: Final = BeforeValidator(_numbers)
 
 
 def tolerated_failures(algorithm: str, voters: int) -> int:
-    """Return how many voters may fail at once or, with pbft, lie."""
+    """Return how many voters may fail at once or, with pbft, behave arbitrarily."""
     return (voters - 1) // (3 if algorithm == "pbft" else 2)
 
 
@@ -130,7 +130,7 @@ class ClusterSection(Model):
             yield Problem(
                 ("members",),
                 description,
-                f"at least {PBFT_MEMBERS_MIN} for pbft: 3 f + 1 members tolerate f that lie",
+                f"at least {PBFT_MEMBERS_MIN} for pbft: 3 f + 1 members tolerate f faulty ones",
             )
         for key in ("secret_file", "public_file"):
             is_given = getattr(self, key) is not None
@@ -152,7 +152,7 @@ def read_cluster(reading: Reading) -> ClusterSection | None:
     for rule in reading.host.commands:
         if rule.model.when == "leading" and cluster.algorithm == "pbft":  # the leader may be a lying member
             position = locate(root, (*rule.path, "when"), root.place)
-            reading.faults.add((position, "leading with pbft", "always: with pbft, the leader may lie"))
+            reading.faults.add((position, "leading with pbft", "always: with pbft, the leader may be faulty"))
     watch_tls_files(reading, cluster, (cluster.ca, cluster.cert, cluster.key_file))
     address = cluster.listen or cluster.members[cluster.member]
     result.start_settings = cluster.model_copy(update={"members": {}}), address

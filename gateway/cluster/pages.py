@@ -11,6 +11,10 @@ async def _has_cluster(request: PageRequest) -> bool:
     return bool((await request.glance("/status")).get("cluster"))
 
 
+async def _has_storage(request: PageRequest) -> bool:
+    return "storage" in request.sections and await _has_cluster(request)
+
+
 async def show_cluster(request: PageRequest) -> dict[str, Any]:
     """Return the members and the leader."""
     status = await request.read("/status")
@@ -51,7 +55,7 @@ PAGES: Final = (
         show=show_applications,
         role="administrator",
         system=SystemEntry(
-            "Applications", "programs that use the site's store, and their permissions", _has_cluster
+            "Applications", "programs that use the site's store, and their permissions", _has_storage
         ),
         order=75,
         scripts=("forms.js",),

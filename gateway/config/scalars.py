@@ -85,11 +85,24 @@ def format_value(value: object) -> str:
     return f"a {type(value).__name__}"
 
 
+# type names of C and IEC 61131-3, for which similarity alone would suggest the wrong width
+_USUAL_TYPES: Final = {
+    "float": "float32",
+    "real": "float32",
+    "double": "float64",
+    "int": "int16",
+    "uint": "uint16",
+}
+
+
 def closest_match(name: str, candidates: Iterable[str]) -> str | None:
     """Return the candidate closest to a possibly misspelled name, or None if none is similar."""
     import difflib
 
-    close = difflib.get_close_matches(name.lower(), list(candidates), n=1, cutoff=0.6)
+    names = list(candidates)
+    if name.lower() not in names and (usual := _USUAL_TYPES.get(name.lower())) in names:
+        return usual
+    close = difflib.get_close_matches(name.lower(), names, n=1, cutoff=0.6)
     return close[0] if close else None
 
 

@@ -158,6 +158,7 @@ class ConsoleApp:
                 gateway=self.gateway,
                 image=self.image,
                 panels=self._parts.panels,
+                sections=self._frame.sections,
             )
             return self._frame.render(
                 request,

@@ -48,6 +48,7 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
     gateway: GatewayLink
     image: TagImage
     panels: tuple[tuple[str, Panel], ...] = ()  # each with the name of its feature
+    sections: tuple[str, ...] = ()  # the top-level keys of the configuration
 
     async def fill(self, slot: Slot) -> list[FilledPanel]:
         """Return the panels that features add to this slot."""

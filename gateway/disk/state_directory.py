@@ -77,10 +77,15 @@ def store_socket(state: Path) -> Path:
 def find_console_socket(state: Path | None) -> Path:
     """Return the console socket in `state`.
 
-    If `state` is None, try ./state and then the installed service.
+    If `state` is None, try ./state and then the installed service. If neither has a socket yet, choose
+    ./state if that directory exists, because its gateway may still be starting.
     """
-    local_socket = (state or Path("state")) / CONSOLE
-    return local_socket if state is not None or local_socket.exists() else INSTALLED_RUNTIME / CONSOLE
+    local_socket, installed_socket = (state or Path("state")) / CONSOLE, INSTALLED_RUNTIME / CONSOLE
+    if state is not None or local_socket.exists():
+        return local_socket
+    # unlike Path.exists, this does not raise if the service's directory is inaccessible
+    is_service_running = os.access(installed_socket, os.F_OK)
+    return local_socket if local_socket.parent.is_dir() and not is_service_running else installed_socket
 
 
 def console_files(socket: Path) -> Path:

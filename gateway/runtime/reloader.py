@@ -149,7 +149,7 @@ class Reloader:
                 "version": site.version,
                 "links_restarted": len(stopped) + ended.get("servers", 0),
                 "uplinks_restarted": ended.get("uplinks", 0),
-                "rules_leaving": len(self._core.deliveries.draining_rules()),
+                "rules_draining": len(self._core.deliveries.draining_rules()),
                 "at_next_start": ", ".join(later) or "nothing",
             },
         )

@@ -19,12 +19,19 @@ BY_OPTION: Final = click.option(
 )
 
 
-def state_option(parameter: str = "state") -> Callable[[Command], Command]:
-    """Return the `--state` option, which is passed to the command as `parameter`."""
+def state_option(
+    parameter: str = "state",
+    *,
+    default: str = "$STATE_DIRECTORY, then ./state, then the service's state directory",
+) -> Callable[[Command], Command]:
+    """Return the `--state` option, which is passed to the command as `parameter`.
+
+    `default` is the help's description of the default.
+    """
     return click.option(
         "--state",
         parameter,
         type=click.Path(path_type=Path, file_okay=False),
         metavar="DIR",
-        help="State directory. Default: $STATE_DIRECTORY, then ./state, then the service's state directory.",
+        help=f"State directory. Default: {default}.",
     )

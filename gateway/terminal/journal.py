@@ -19,7 +19,9 @@ def parse_position(text: str) -> tuple[int, int]:
     """Parse `EPOCH/NUMBER`. Raises `click.BadParameter`."""
     epoch, slash, number = text.partition("/")
     if not (epoch.isdecimal() and number.isdecimal() and slash):
-        raise click.BadParameter(f"found {text!r}, expected EPOCH/NUMBER, for example 1700000000/41")
+        raise click.BadParameter(
+            f"found {text!r}, expected EPOCH/NUMBER, for example 1700000000/41", param_hint=["--after"]
+        )
     return int(epoch), int(number)
 
 

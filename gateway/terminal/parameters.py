@@ -28,8 +28,8 @@ def configuration(path: Path | None) -> Path:
     return Path() if Path(MAIN_FILE).exists() else INSTALLED_CONFIG
 
 
-def parse_duration_ns(text: str) -> int:
-    """Parse a duration such as `10ms` into nanoseconds. Raises `click.BadParameter`."""
+def parse_duration_ns(text: str, option: str) -> int:
+    """Parse the value of `option`, such as `10ms`, into nanoseconds. Raises `click.BadParameter`."""
     from pydantic_core import PydanticCustomError
 
     from gateway.config.values import duration_ns
@@ -37,4 +37,4 @@ def parse_duration_ns(text: str) -> int:
     try:
         return duration_ns(text)
     except PydanticCustomError as error:
-        raise click.BadParameter(error.message()) from None
+        raise click.BadParameter(error.message(), param_hint=[option]) from None

@@ -29,7 +29,9 @@ def test_member_joins_by_reload_leader_stops_and_member_leaves(tmp_path: Path) -
         for number in members.numbers:
             members.configure(number)
             assert "at_next_start=nothing" in members.gateways[number].reload()
-        assert "member 4 of plant joins members 1, 2, 3" in members.cluster(4, "join", str(fourth.config_dir))
+        assert "member 4 of plant will join the cluster (members: 1, 2, 3)" in members.cluster(
+            4, "join", str(fourth.config_dir)
+        )
         fourth.start()
         until(lambda: role(members, members.leader(), 4) == "voter", "member 4 has a vote")
         # On a busy machine an election may be in progress, during which requests fail.
@@ -55,7 +57,7 @@ def test_member_joins_by_reload_leader_stops_and_member_leaves(tmp_path: Path) -
         members.remove(4)
         until(lambda: role(members, members.leader(), 4) == "outside", "member 4 is out")
         until(
-            lambda: "one member may fail" in members.cluster(members.leader(), "status"),
+            lambda: "failures tolerated: 1" in members.cluster(members.leader(), "status"),
             lambda: f"all have caught up\n{members.cluster(members.leader(), 'status')}",
         )
     finally:

@@ -106,7 +106,9 @@ def test_member_with_a_lost_disk_is_replaced_and_leadership_is_transferred(tmp_p
 
         members.add_member(5)
         fifth = str(members.gateways[5].config_dir)
-        assert "member 5 of plant joins members 1, 2, 3, 4" in members.cluster(5, "join", fifth)
+        assert "member 5 of plant will join the cluster (members: 1, 2, 3, 4)" in members.cluster(
+            5, "join", fifth
+        )
         members.launch(5)
         until(lambda: role(members, leader, 5) == "voter", "member 5 has a vote", within_s=30)
         until(lambda: members.cluster(5, "get", "recipe").strip() == "42", "it has what was written")

@@ -102,10 +102,10 @@ def test_overrides_survive_a_kill_and_are_released_immediately(
         assert gateway.points()["d1/sp"]["value"] == 1500
 
         station.heard.clear()
-        assert run_command("release", "d1/sp") == "d1/sp has no manual override\n"
+        assert run_command("release", "d1/sp") == "released the manual overrides of d1/sp\n"
         published("d1/sp", "good", 7)
         published("hall/twice", "good", 14.0)
-        assert run_command("release", "--all") == "no manual overrides\n"
+        assert run_command("release", "--all") == "released all manual overrides\n"
         station.publish("plant/d1/plain/set", {"id": "yes", "v": 1})
         until(lambda: (1, 101, 1) in plant.writes, "the command")
         actions = [(line["tag"], line["did"]) for line in gateway.audit("interventions")]
@@ -162,7 +162,9 @@ def test_corrupt_overrides_file_blocks_all_commands(
         station.publish("plant/d1/plain/set", {"id": "no", "v": 1})
         reply = station.wait_for(lambda message: message.topic == "plant/d1/plain/ack", "an answer").json
         assert "is corrupt: checksum mismatch" in reply["reason"]
-        assert say("release", "--all", "--state", str(gateway.state)).stdout == "no manual overrides\n"
+        assert (
+            say("release", "--all", "--state", str(gateway.state)).stdout == "released all manual overrides\n"
+        )
         station.publish("plant/d1/plain/set", {"id": "yes", "v": 1})
         until(lambda: (1, 101, 1) in plant.writes, "the command")
         station.close()

@@ -7,7 +7,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from gateway.cli.main import cli
 from tests.dead_port import dead_port
 from tests.peers import mosquitto, require
 from tests.system.life_rig import STATUS, counts_of, new_plant, site
@@ -140,7 +142,7 @@ def test_topic_change_loses_no_values(
         until(lambda: gateway.uplink()["backlog"] > 50, "values that wait behind it")
         config["publish"][0]["topic"] = "changed/{device}"
         gateway.configure(config)
-        assert "rules_leaving=1" in gateway.reload()
+        assert "rules_draining=1" in gateway.reload()
         wire.is_swallowing = False
         wire.cut()
         gateway.await_connected()
@@ -175,6 +177,13 @@ def test_invalid_configuration_is_rejected_and_previous_one_stays_active(
     for fact in ("found no scan class 'nosuch'", "70000", "missing.pem", "expected mqtts:// for TLS"):
         gateway.await_log(fact)
     assert gateway.log.count("new configuration rejected, the previous one stays active") == 4
+    status = ["status", "--state", str(gateway.state)]
+    output = CliRunner().invoke(cli, status).output
+    assert "The last reload was rejected" in output
+    assert "'nosuch'" in output
+    gateway.configure(config)
+    gateway.reload()
+    assert "The last reload was rejected" not in CliRunner().invoke(cli, status).output
     (gateway.config_dir / "gateway.yaml").write_text("version: [")
     assert "the previous one stays active" in gateway.reload()
     (gateway.config_dir / "bad.pem").write_text("no certificate")
@@ -210,7 +219,7 @@ def test_removed_rule_keeps_its_backlog_and_logs_it(
     log = gateway.reload()
     assert "a removed rule still has an undelivered backlog" in gateway.log
     assert "second/{device}" in gateway.log
-    assert "rules_leaving=1" in log
+    assert "rules_draining=1" in log
     assert gateway.stop()[0] == 0
     gateway.start()
     assert gateway.log.count("a rule that is no longer configured") == 1, gateway.log

@@ -85,7 +85,7 @@ def test_unreachable_member_comes_first() -> None:
     view = PageView()
     view.update(cluster_page(msgspec.structs.replace(plant_status(), cluster=cluster)))
     lines = draw(view)
-    assert "member 1 leads, none may fail" in lines[0]
+    assert "leader: member 1, failures tolerated: 0" in lines[0]
     assert lines[3].split() == ["2", "unreachable", "voter", "10.0.0.2:8443", "refused"]
     view.update(cluster_page(plant_status()))
     assert "not in a cluster" in draw(view)[-1]

@@ -232,11 +232,11 @@ def test_cluster_shows_its_leader_and_failure_tolerance() -> None:
         members=(member, away, member),
     )
     text = draw(populated_view(status=plant_status(cluster=healthy)), width=120)
-    assert "north up 2 of 3 members reachable  member 1 leads  1200 keys" in text
-    assert "no member may fail" not in text
+    assert "north up 2 of 3 members reachable  member 1 leader  1200 keys" in text
+    assert "no failure tolerated" not in text
     lost = msgspec.structs.replace(healthy, leader=None, state="trial", survives=0)
     text = draw(populated_view(status=plant_status(cluster=lost)), width=120)
-    assert "north down 2 of 3 members reachable  no leader  no member may fail" in text
+    assert "north down 2 of 3 members reachable  no leader  no failure tolerated" in text
 
 
 def test_operator_interventions_are_shown() -> None:

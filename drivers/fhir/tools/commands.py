@@ -97,7 +97,9 @@ def probe(
 
 
 @click.command()
-@click.option("--listen", type=address(8090), default="127.0.0.1:8090", show_default=True, help="Where.")
+@click.option(
+    "--listen", type=address(8090), default="127.0.0.1:8090", show_default=True, help="Listen address."
+)
 @click.option(
     "--answer",
     type=click.IntRange(400, 599),

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     type=click.IntRange(1, 63),
     default=1,
     show_default=True,
-    help="Kind of parameter (KPA), 1 to 4.",
+    help="Kind of parameter (KPA). The standard defines 1 to 4; 32 to 63 are for private use.",
 )
 @click.option(
     "--freeze",
@@ -99,6 +99,7 @@ def probe(
             parameter ADDRESS VALUE, clock, test, reset, listen,
             files, file NUMBER (with --from: from an archive), send NUMBER FILE;
             decode HEX, which needs no station
+
     \b
       gateway probe iec104 --host 10.0.0.5 --station 3 interrogate
       gateway probe iec104 site line --station 3 read 1301

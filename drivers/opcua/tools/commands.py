@@ -213,6 +213,7 @@ def probe(
     NODE:   i=85, "ns=2;s=Temp", "nsu=urn:acme:press;s=Temp" or a path: /Press/Temperature
     VALUE:  a method argument may also be an array, "1, 2, 3", or have a type, int32:5.
             Put -- before a negative number
+
     \b
       gateway probe opcua 10.0.0.30 endpoints
       gateway probe opcua opc.tcp://10.0.0.30:4840 browse --depth 3

@@ -43,6 +43,7 @@ def probe(arguments: tuple[str, ...], *, is_sure: bool, **wire: Any) -> None:
             suspend TASK [TIME], resume TASK, priority TASK NUMBER [TIME],
             mask INTERRUPT [TIME], unmask INTERRUPT, start JOB,
             write POINT VALUE, buffer FILE [TIME]
+
     \b
       gateway probe rtos --host 10.0.0.5 tasks
       gateway probe rtos --port /dev/ttyACM0 images

@@ -72,7 +72,7 @@ def key(name: str, file: Path) -> None:
 def ask(config: Path, secret: Path, name: str, value: str | None) -> None:
     """Show the value of key NAME, or set it to VALUE first.
 
-    Several members confirm the result, so members that lie cannot change it. DIR is a configuration with the
+    Several members confirm the result, so faulty members cannot change it. DIR is a configuration with the
     cluster, and SECRET is the file that `gateway cluster key` created for a client.
     """
     from gateway.cluster.embedded.keys import request_verified

@@ -57,9 +57,9 @@ class Hooks(CommandHooks):
         is_up = cluster.state != "stopped" and bool(cluster.leader)
         keys = f"{count(cluster.keys)} keys"
         if cluster.leader == cluster.member:
-            details = f"member {cluster.member} leads  {keys}"
+            details = f"member {cluster.member} leader  {keys}"
         else:
-            details = f"member {cluster.member} {cluster.state}  {keys}  member {cluster.leader} leads"
+            details = f"member {cluster.member} {cluster.state}  {keys}  leader: member {cluster.leader}"
         reached = sum(member.is_connected for member in cluster.members)
         yield ConnectionLine(
             title="cluster",
@@ -68,7 +68,7 @@ class Hooks(CommandHooks):
             peer=f"{reached} of {len(cluster.members)} members reachable",
             reason=cluster.reason or "no leader",
             details=details if is_up else "",
-            warning="" if cluster.survives else "no member may fail",
+            warning="" if cluster.survives else "no failure tolerated",
         )
 
 
@@ -81,17 +81,17 @@ def cluster_page(status: Status) -> Page:
     for member in cluster.members:
         is_own = member.number == cluster.member
         state = (
-            "leads"
+            "leader"
             if member.number == cluster.leader
-            else "follows"
+            else "follower"
             if member.is_connected
             else "unreachable"
         )
         address = f"{member.address}  (this gateway)" if is_own else member.address
         level = "good" if member.is_connected else "bad"
         rows.append(Row((str(member.number), state, member.role, address, member.trouble), level))
-    leads = f"member {cluster.leader} leads" if cluster.leader else cluster.reason or "no leader"
-    may_fail = f"{cluster.survives} may fail" if cluster.survives else "none may fail"
-    head = f"{cluster.name}  {leads}, {may_fail}  {count(cluster.keys)} keys, revision {cluster.revision}"
+    leader = f"leader: member {cluster.leader}" if cluster.leader else cluster.reason or "no leader"
+    tolerated = f"failures tolerated: {cluster.survives}"
+    head = f"{cluster.name}  {leader}, {tolerated}  {count(cluster.keys)} keys, revision {cluster.revision}"
     rows.sort(key=lambda row: row.level == "good")
     return Page(head, ("member", "state", "role", "address", ""), tuple(rows), "no members")

@@ -101,7 +101,13 @@ def verify(keys: str, state: Path | None, *, repair: bool, as_json: bool) -> Non
 @click.option(
     "--renew", is_flag=True, help="Replace the certificates of these sites. Their keys stay the same."
 )
-@click.option("--days", type=click.IntRange(1, 10_000), default=1825, show_default=True, help="Validity.")
+@click.option(
+    "--days",
+    type=click.IntRange(1, 10_000),
+    default=1825,
+    show_default=True,
+    help="Validity period of the certificates, in days.",
+)
 def certificates(directory: Path, names: tuple[str, ...], days: int, *, renew: bool) -> None:
     """Create a key and a certificate for each SITE in DIR.
 

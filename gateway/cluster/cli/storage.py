@@ -15,7 +15,7 @@ _BLOCK_BYTES = 8 << 20  # several chunks of an object
 
 
 @click.command(short_help="Serve the site's store to programs.")
-@state_option()
+@state_option(default="./state, then the installed service")
 def storage(state: Path | None) -> None:
     """Serve the site's store to programs over gRPC.
 

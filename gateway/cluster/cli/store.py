@@ -14,6 +14,7 @@ from gateway.cluster.cli.watch import format_change
 from gateway.cluster.embedded.member_record import DIRECTORY
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.core.errors import GatewayError
+from gateway.core.formatting import format_count
 from gateway.pipeline.views.source import ClusterView
 from gateway.terminal.control_client import call
 from gateway.terminal.http_client import default_state_dir
@@ -25,18 +26,16 @@ def show(state: Path | None) -> list[str]:
     view = msgspec.json.decode(call("GET", PATH, state, {}), type=ClusterView)
     if view.state == "outside":
         reached = view.reason or "the store is reachable"
-        return [f"{view.name}: this gateway is not a member, and caches {view.keys} keys: {reached}"]
+        keys = format_count(view.keys, "key")
+        return [f"{view.name}: this gateway is not a member, and caches {keys}: {reached}"]
     if view.state == "stopped":
         return [f"{view.name}: member {view.member} is not participating: {view.reason}"]
-    leader_text = "no leader" if view.leader is None else f"member {view.leader} leads"
-    fail = {0: "no member may fail", 1: "one member may fail"}.get(
-        view.survives, f"{view.survives} members may fail"
-    )
+    leader_text = "no leader" if view.leader is None else f"the leader is member {view.leader}"
     lines = [
-        f"{view.name}: {leader_text} (term {view.term}), {fail}",
+        f"{view.name}: {leader_text} (term {view.term}), failures tolerated: {view.survives}",
         (
-            f"{view.keys} keys at revision {view.revision}; {view.applied} of {view.committed} entries "
-            "applied here"
+            f"{format_count(view.keys, 'key')} at revision {view.revision}; "
+            f"{view.applied} of {view.committed} entries applied here"
         ),
         *([f"this member: {view.reason}"] if view.reason else []),
         "",
@@ -44,7 +43,7 @@ def show(state: Path | None) -> list[str]:
     for member in view.members:
         marks: list[str] = [member.role]
         if member.number == view.leader:
-            marks.append("leads")
+            marks.append("leader")
         if member.number == view.member:
             marks.append(f"this gateway, {view.state}" if view.state == "quarantined" else "this gateway")
         elif not member.is_connected:

@@ -70,11 +70,19 @@ def initialise_member(
     file.write(msgspec.json.encode(birth))
     for path in (state_dir / DIRECTORY, *(state_dir / DIRECTORY).rglob("*")):
         give_to_owner(path)
-    action = "joins" if is_joining else "starts with" if snapshot is None else f"starts with {snapshot} and"
+    action = (
+        "will join the cluster"
+        if is_joining
+        else "is initialised"
+        if snapshot is None
+        else f"is initialised from {snapshot}"
+    )
     names = ", ".join(map(str, birth.first))
     survives = tolerated_failures(section.algorithm, len(birth.first))
-    warning = "" if is_joining or survives else "; no member may fail: fault tolerance needs three members"
-    return f"member {section.member} of {section.name} {action} members {names}{warning}{moved_note}"
+    warning = (
+        "" if is_joining or survives else "; no failure is tolerated: fault tolerance needs three members"
+    )
+    return f"member {section.member} of {section.name} {action} (members: {names}){warning}{moved_note}"
 
 
 def _read_member_number(file: AtomicFile) -> int | None:

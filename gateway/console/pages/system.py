@@ -34,7 +34,10 @@ async def show_audit(request: PageRequest) -> dict[str, Any]:
     """Return the audit records that match the search terms."""
     find = request.request.query_params.get("find", "")
     audit = await request.read("/audit", query=urlencode({"find": find}))
-    return {"records": audit["deeds"], "find": find}
+    records = [
+        {**record, "did": record["did"].replace(" (asked)", " (requested)")} for record in audit["deeds"]
+    ]
+    return {"records": records, "find": find}
 
 
 async def show_jobs(request: PageRequest) -> dict[str, Any]:

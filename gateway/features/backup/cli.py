@@ -143,7 +143,8 @@ def back_up(
     )
     echo(
         f"{file}: {saved.head.gateway or 'a gateway'}, epoch {saved.head.epoch}: "
-        f"{saved.config_files} configuration files, {saved.state_files} state files, "
+        f"{formatting.format_count(saved.config_files, 'configuration file')}, "
+        f"{formatting.format_count(saved.state_files, 'state file')}, "
         f"{formatting.size(saved.raw_bytes)} in {formatting.size(saved.size)}"
     )
     if passphrase:

@@ -29,7 +29,9 @@ def demo(which: str | None, duration: str | None, broker: str | None) -> None:
         from gateway.features.demo.whole_plant.run import run_whole_plant as run_demo  # type: ignore[assignment]  # called alike
 
     kind = None if broker is None else BrokerKind(broker)
-    raise SystemExit(run_demo(None if duration is None else parse_duration_ns(duration) / 1e9, broker=kind))
+    raise SystemExit(
+        run_demo(None if duration is None else parse_duration_ns(duration, "--for") / 1e9, broker=kind)
+    )
 
 
 @click.command("demo", short_help="Run a local cluster and kill its leader.")

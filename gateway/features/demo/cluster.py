@@ -76,7 +76,7 @@ TRUSTING: Final = Scenario(
 DOUBTING: Final = Scenario(
     "cluster-doubting",
     "Four gateways share a replicated store and do not trust each other",
-    "A write is acknowledged only when three of them agree and have it on disk: one may lie.",
+    "A write is acknowledged only when three of them agree and have it on disk: one may be faulty.",
 )
 
 

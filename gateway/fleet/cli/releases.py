@@ -63,7 +63,9 @@ def allow(duration: str, by: str) -> None:
     """
     from gateway.fleet.releases.allowance import allow_unsigned
 
-    allow_unsigned(_locations(), by=by or getpass.getuser(), now_s=time.time(), for_s=_seconds(duration))
+    allow_unsigned(
+        _locations(), by=by or getpass.getuser(), now_s=time.time(), for_s=_seconds(duration, "--for")
+    )
     echo(f"unsigned code may start for {duration}; this is shown in the log and by `gateway service status`")
 
 
@@ -112,7 +114,9 @@ def confirm(watch: str, patience: str) -> None:
     """
     from gateway.fleet.releases.rauc import SealedImage
 
-    failure = SealedImage(_locations()).confirm(healthy_s=_seconds(watch), patience_s=_seconds(patience))
+    failure = SealedImage(_locations()).confirm(
+        healthy_s=_seconds(watch, "--watch"), patience_s=_seconds(patience, "--patience")
+    )
     echo(f"slot marked bad: {failure}" if failure else "slot marked good")
     raise SystemExit(3 if failure else 0)
 
@@ -123,7 +127,7 @@ def _locations() -> Locations:
     return Locations()
 
 
-def _seconds(text: str) -> float:
+def _seconds(text: str, option: str) -> float:
     from pydantic_core import PydanticCustomError
 
     from gateway.config.values import duration_ns
@@ -131,7 +135,7 @@ def _seconds(text: str) -> float:
     try:
         return duration_ns(text) / 1e9
     except PydanticCustomError as error:
-        raise click.BadParameter(error.message()) from None
+        raise click.BadParameter(error.message(), param_hint=[option]) from None
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (release, rauc)

@@ -59,7 +59,7 @@ def describe_change(state: RepositoryState, change: Change) -> Iterator[str]:
         signed = (keyid for result in after.signatures(role, before=state) for keyid in result.signed)
         yield _one_line(
             "  signed by: "
-            f"{', '.join(_name(state, after, key_id) for key_id in dict.fromkeys(signed)) or 'nobody yet'}"
+            f"{', '.join(_name(state, after, key_id) for key_id in dict.fromkeys(signed)) or 'none yet'}"
         )
 
 

@@ -39,6 +39,15 @@ from gateway.pipeline.views.interventions import (
     OverrideRequest,
 )
 
+ACTION_LABELS: Final = {
+    "out-of-service": "blocked",
+    "released from out-of-service": "block removed",
+    "released from inhibited": "inhibit removed",
+    "released from substituted": "substitute value removed",
+    "released from unknown overrides": "unreadable overrides removed",
+}
+"""How the actions that the audit log stores are displayed."""
+
 _log = logging.getLogger("gateway.operators")
 ACTIVE_OVERRIDES: Final = Bound(
     noun="intervention_held",
@@ -254,7 +263,8 @@ class ManualOverrides(Part):
         self._set_active(interventions)
         self.apply_to_hub()
         for line in lines:
-            _log.warning("manual override changed", extra={"tag": line.tag, "did": line.did, "by": line.by})
+            action = ACTION_LABELS.get(line.did, line.did)
+            _log.warning("manual override changed", extra={"tag": line.tag, "action": action, "by": line.by})
 
     def _set_active(self, interventions: Interventions) -> None:
         self._active = interventions

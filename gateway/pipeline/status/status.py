@@ -145,6 +145,7 @@ class Status:
             site=self._site.site,
             version=self._version,
             config_version=self._site.version,
+            config_errors=self.refused,
             epoch=epoch,
             seq=seq,
             time=rfc3339(now_ns),

@@ -309,6 +309,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     site: str
     version: str  # software version
     config_version: str  # changes whenever the compiled configuration does
+    config_errors: tuple[str, ...] = ()  # why the last reload was rejected; empty if it was not
     epoch: int
     seq: int = 0  # the last sequence number assigned
     time: str  # now, by the gateway's clock

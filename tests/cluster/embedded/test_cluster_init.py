@@ -51,7 +51,7 @@ def tree(folder: Path) -> dict[str, bytes]:
 def test_member_is_initialised_only_once(tmp_path: Path) -> None:
     config = site(tmp_path / "site")
     message = initialise_member(config, tmp_path, is_joining=False)
-    assert message == "member 1 of plant starts with members 1, 2, 3"
+    assert message == "member 1 of plant is initialised (members: 1, 2, 3)"
     before = tree(tmp_path)
     with pytest.raises(GatewayError, match="a cluster member already exists, nothing was changed"):
         initialise_member(config, tmp_path, is_joining=True)
@@ -61,7 +61,7 @@ def test_member_is_initialised_only_once(tmp_path: Path) -> None:
 def test_two_member_cluster_warns_that_it_is_not_fault_tolerant(tmp_path: Path) -> None:
     config = site(tmp_path / "site", members='{1: "127.0.0.1:7401", 2: "127.0.0.1:7402"}')
     assert initialise_member(config, tmp_path, is_joining=False).endswith(
-        "; no member may fail: fault tolerance needs three members"
+        "; no failure is tolerated: fault tolerance needs three members"
     )
     first, *others = cluster_lines(load_section(config)[1])
     assert first == "cluster plant: member 1 of 2, none may fail: fault tolerance needs three members"

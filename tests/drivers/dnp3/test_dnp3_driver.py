@@ -290,7 +290,7 @@ def test_device_trouble_indication_appears_in_the_status() -> None:
         await asyncio.sleep(1)
         rig.station.session.state = Indications.DEVICE_TROUBLE
         await asyncio.sleep(5)
-        assert rig.driver.devices["rtu"].reason == "it says: DEVICE_TROUBLE"
+        assert rig.driver.devices["rtu"].reason == "the outstation reports: DEVICE_TROUBLE"
         assert "degraded" in rig.driver.devices["rtu"].state
         rig.station.session.state = Indications(0)
         await asyncio.sleep(5)

@@ -54,6 +54,8 @@ def test_receipts_and_deliveries_are_recorded(tmp_path: Path) -> None:
     table = list(log_lines(tmp_path, [], begin="-1h", end=None, limit=2, as_json=False))
     assert table[0].split() == ["TIME", "ACTOR", "ACTION", "LOCATION", "DOCUMENT", "DETAILS"]
     assert table[-1] == "and 3 older records: see --limit, --from and --to"
+    table = list(log_lines(tmp_path, [], begin="-1h", end=None, limit=4, as_json=False))
+    assert table[-1].startswith("and 1 older record: ")
 
 
 def test_each_received_document_has_one_record_after_a_crash(tmp_path: Path) -> None:

@@ -122,7 +122,7 @@ def test_override_requests_work_even_with_a_long_socket_path(tmp_path: Path) -> 
         await request("PUT", "d/t", do="block", by=USER)
         assert setup.value_and_quality("t") == (None, BAD | BLOCKED)
         assert len(await request("GET", None)) == 2
-        assert await request("DELETE", "*/*") == ["no manual overrides"]
+        assert await request("DELETE", "*/*") == ["released all manual overrides"]
         assert (setup.value_and_quality("t"), setup.value_and_quality("mode")) == ((1.5, 0), (1, 0))
         assert [line["by"] for line in setup.audit_records()] == [f"anna ({USER})", USER, USER, USER]
 

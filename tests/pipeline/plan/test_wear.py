@@ -126,6 +126,16 @@ def test_report_fits_in_80_columns(tmp_path: Path) -> None:
     assert "warning" not in text
 
 
+@pytest.mark.parametrize("columns", ["40", "80"])
+@pytest.mark.parametrize("site", ["demo", "plant"])
+def test_no_table_is_truncated(site: str, columns: str) -> None:
+    folder = Path(__file__).parents[3] / "configs" / site
+    result = CliRunner().invoke(cli, ["plan", str(folder)], env={"COLUMNS": columns, "TERM": "dumb"})
+    assert result.exit_code == 0, result.output
+    assert "…" not in result.output
+    assert any(line.count("lasts") == 2 for line in result.output.splitlines())
+
+
 def test_plan_warns_about_a_short_card_life(tmp_path: Path) -> None:
     text = plan(config(tmp_path, scan="100ms"), "--endurance", "1TB")
     assert "warning: with 10% of the values changing, the card lasts" in text

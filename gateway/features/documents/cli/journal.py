@@ -70,7 +70,10 @@ def stat_lines(view: DocumentsView) -> Iterator[str]:
     count, size = view.objects()
     spool = f", {count} large objects totalling {formatting.size(size)}" if count else ""
     records = sum(segment.records for segment in view.lane.files)
-    yield f"documents: {records} records, {formatting.size(view.lane.size_bytes)}{spool}"
+    yield (
+        f"documents: {formatting.format_count(records, 'record')}, "
+        f"{formatting.size(view.lane.size_bytes)}{spool}"
+    )
     for queue in view.queues():
         hold_text = "" if queue.held is None else f"; held: {queue.held}"
         backlog = (

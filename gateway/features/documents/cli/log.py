@@ -13,11 +13,12 @@ import msgspec
 from gateway.client.audit_files import audit_lines
 from gateway.config.time_parsing import parse_time_ns
 from gateway.core.errors import GatewayError
-from gateway.core.formatting import first_few, rfc3339
+from gateway.core.formatting import first_few, format_count, rfc3339
 from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.text import table
 
 RESOURCES_SHOWN: Final = 5
+_OUTCOME_SUFFIXES: Final = {"asked": " (requested)", "failed": " (failed)"}
 _HEADER: Final = ("TIME", "ACTOR", "ACTION", "LOCATION", "DOCUMENT", "DETAILS")
 
 
@@ -39,7 +40,7 @@ def log_lines(
     else:
         yield from table([_HEADER, *(_row(msgspec.json.decode(line)) for _, line in newest)])
         if count > limit:
-            yield f"and {count - limit} older records: see --limit, --from and --to"
+            yield f"and {format_count(count - limit, 'older record')}: see --limit, --from and --to"
 
 
 def _timestamp_option(option: str, text: str | None, default: str) -> str:
@@ -69,7 +70,7 @@ def _row(record: dict[str, Any]) -> tuple[str, ...]:
     return (
         record["time"],
         f"{actor} from {record['peer']}" if record.get("peer") else actor,
-        f"{record['did']} ({outcome})" if outcome in {"asked", "failed"} else record["did"],
+        record["did"] + _OUTCOME_SUFFIXES.get(outcome, ""),
         record.get("destination") or record.get("source") or record.get("device") or "",
         ", ".join(filter(None, _ids(record))),
         "; ".join(filter(None, details)),

@@ -12,7 +12,7 @@ import click
 import msgspec
 
 from gateway.core.errors import GatewayError
-from gateway.core.formatting import duration, size
+from gateway.core.formatting import duration, format_count, size
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
 from gateway.terminal.text import echo, table, write_out
 
@@ -303,7 +303,7 @@ def list_lines(state: Path | None, query: Mapping[str, Any], *, as_json: bool) -
     head = ("RECEIVED", "ID", "SOURCE", "TYPE", "SIZE", "LABEL", "OUTCOME")
     yield from table([head, *map(_document, result.documents)])
     if result.left_out:
-        yield f"and {result.left_out} older documents: see --limit, --from and --to"
+        yield f"and {format_count(result.left_out, 'older document')}: see --limit, --from and --to"
 
 
 def _maps(outcome: OutcomeView) -> str:
