@@ -143,9 +143,12 @@ class LinkResource:
                     return "failed", failure
                 self._request_read(device)
             waited_s = (now_ns - requested_ns) / 1e9
-            if link.state == "down" and waited_s > LINK_SETTLE_S:
+            # A connected link stays down until a device responds, so its state is not this read's result.
+            if link.is_disconnected and waited_s > LINK_SETTLE_S:
                 return "failed", f"{link.name}: {link.reason}"
             if waited_s > RESPONSE_TIMEOUT_S:
+                if not failure and link.state == "down":
+                    failure = f"{link.name}: {link.reason}"
                 return ("failed", failure) if failure else ("waiting", "no response yet")
 
     def _request_read(self, device: str) -> None:

@@ -104,6 +104,11 @@ class LinkStatus(msgspec.Struct, frozen=True, kw_only=True):
     counters: dict[str, int] = {}  # additional protocol-specific counters
     devices: tuple[DeviceStatus, ...] = ()
 
+    @property
+    def is_disconnected(self) -> bool:
+        """Whether the link is down because it has no connection, rather than because no device responds."""
+        return self.state == "down" and not self.reason.startswith("connected, but ")
+
 
 class LimitStatus(msgspec.Struct, frozen=True):
     """The current usage and the limit of a bounded resource."""

@@ -19,6 +19,7 @@ from tests.aio.memory import LoopClock
 from tests.virtual_time import run
 
 REASON: Final = "no response within the timeout"
+LINK_REASON: Final = f"connected, but no device is responding: {REASON}"
 
 
 class FakeLink:
@@ -55,7 +56,8 @@ class FakeLink:
             name="plc",
             driver="modbus",
             peer="plc:502",
-            state="up",
+            state="down",
+            reason=LINK_REASON,
             in_flight=self.in_flight,
             devices=(device,),
         )
@@ -94,5 +96,6 @@ def test_silent_device_fails_with_its_reason(
     assert result["took_ms"] == pytest.approx(took_s * 1000, abs=200)
 
 
-def test_read_is_waiting_if_the_device_neither_responds_nor_times_out() -> None:
-    assert read(is_responding=False, earlier_s=(), timeout_s=60)["outcome"] == "waiting"
+def test_link_reason_is_reported_if_the_device_neither_responds_nor_times_out() -> None:
+    result = read(is_responding=False, earlier_s=(), timeout_s=60)
+    assert (result["outcome"], result["reason"]) == ("failed", f"plc: {LINK_REASON}")
