@@ -299,7 +299,7 @@ class Lifecycle(FleetMember):
         assert "the configuration on disk was rejected" in output, output
         assert self.pid() == before, "a failed reload must change nothing"
         output = self.machine.run("dpkg", "-i", "/srv/1.deb")
-        assert "the version before goes on running" in output, output
+        assert "the previous version is still running" in output, output
         output = self.machine.run("gateway", "service", "status", check=False)
         assert "the previous version is still running" in output, output
         assert self.linked_release() != release, "the package did not become the current release"

@@ -255,7 +255,7 @@ def test_no_gateway_output_contains_patient_data(
         r" 127\.0\.0\.1 received his \d+/\d+ ORM\^O01 C2 from WARD\n",
         r"Z refused lab \d+/\d+ the receiver responded with AE: 204 Unknown key identifier",
         r"Z delivered archive \d+/\d+\n",
-        r" \S+ search \(asked\) searched PID-3\n",
+        r" \S+ search \(requested\) searched PID-3\n",
         r" \S+ replay lab ",
         r" \S+ confirm monitor-3\n",
         r" GATEWAY at 127\.0\.0\.1 search ct searched PatientName\n",

@@ -34,11 +34,11 @@ from tests.virtual_time import START_NS
 
 HOUSEKEEPING_S: Final = 120.0
 HOUSEKEEPING: Final = frozenset({
-    "drivers.dnp3.server._look_at_clock",
+    "drivers.dnp3.server._check_clock",
     "drivers.hl7.receiver._watch",
     "drivers.opcua.client.monitoring._poll",
-    "drivers.opcua.client.monitoring._try_missing",
-    "drivers.opcua.client.monitoring.room",
+    "drivers.opcua.client.monitoring._retry_missing",
+    "drivers.opcua.client.monitoring.wait_for_storage",
     "drivers.opcua.client.unread_history.run",
     "gateway.features.documents.router.run",
     "gateway.pipeline.bridges.lane._run",

@@ -183,11 +183,11 @@ def test_a_file_is_sent(tmp_path: Path, *, is_kept: bool) -> None:
         arguments = ("--station", "3", "send", "7", str(tmp_path / "settings"))
         code, output = await probe(port, *arguments, "--yes")
         assert stored == {"3-7": data}
-        expected = "25600 octets, confirmed" if is_kept else "refused: F_AF_NA_1"
+        expected = "25600 octets, confirmed" if is_kept else "rejected: F_AF_NA_1"
         assert (code, expected in output) == (0 if is_kept else 1, True), output
         (tmp_path / "settings").write_bytes(data * 2)
         code, output = await probe(port, *arguments, "--yes")
-        assert (code, "refused: F_FR_NA_1" in output) == (1, True), output
+        assert (code, "rejected: F_FR_NA_1" in output) == (1, True), output
         server.close()
 
     asyncio.run(body())

@@ -62,7 +62,7 @@ def test_demo_exits_with_1_if_the_gateway_alters_a_value(tmp_path: Path) -> None
     file = tmp_path / "plant/areas/water.yaml"
     file.write_text(file.read_text().replace('"ai:1",', '"ai:1", expr: value + 0.001,'))
     program = "import sys, pathlib, gateway.features.demo.whole_plant.run as run; "
-    program += "sys.exit(run.whole_plant(config=pathlib.Path(sys.argv[1])))"
+    program += "sys.exit(run.run_whole_plant(config=pathlib.Path(sys.argv[1])))"
     output = tmp_path / "output"
     with start_command(tmp_path, sys.executable, "-c", program, str(tmp_path / "plant")) as plant:
         until(

@@ -136,7 +136,7 @@ def test_gateway_that_joins_another_fleet_installs_its_first_rollout(site: Simul
         JoinedSite.__init__(site, site.locations, repository)
 
     def too_early() -> None:
-        with pytest.raises(FleetError, match="is on trial"):
+        with pytest.raises(FleetError, match="is on probation"):
             join_another()
 
     repository = SignedRepository(site.work / "another", now_ms=NOW_MS)
