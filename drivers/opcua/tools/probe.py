@@ -184,8 +184,9 @@ async def write_value(
 async def _subscribe(
     client: OneShotClient, nodes: dict[str, NodeId], for_s: float, echo: Callable[[str], None]
 ) -> int:
-    # in publishing intervals of 250 ms: half the response timeout
-    keep_alive = max(1, int(client.within_s * 2))
+    # In publishing intervals of 250 ms: half the response timeout, but at most 5 s. The next request waits
+    # for the keep-alive, and the server closes a session that has been idle for a minute.
+    keep_alive = max(1, min(20, int(client.within_s * 2)))
     created = await client.request(
         structures.CreateSubscriptionRequest(
             requested_publishing_interval=250.0,

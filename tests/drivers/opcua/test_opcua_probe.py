@@ -205,7 +205,9 @@ def test_probe_actions_against_asyncua_server(tmp_path):
             called = await run_probe("call", "i=85", "ns=2;s=Stretch", "1.5", "2, 3")
             assert called[1] == "Good"
             assert "[3, 4.5]" in called[2]
-            assert (await run_probe("subscribe", "ns=2;s=Temp"))[1].startswith("ns=2;s=Temp  7.25")
+            # A response timeout of more than twice the session timeout must not let the session expire.
+            seen = await run_probe("subscribe", "ns=2;s=Temp", within_s=150, for_s=2)
+            assert seen[1].startswith("ns=2;s=Temp  7.25")
             assert (await run_probe("read", "nsu=urn:acme;s=Temp", login=Login()))[1].endswith("double")
 
     asyncio.run(scenario())
