@@ -97,7 +97,7 @@ def victoria_metrics(folder: Path) -> Iterator[Peer]:
         yield peer
 
 
-def history(folder: Path, plan: Plan) -> Figures:
+def measure_history(folder: Path, plan: Plan) -> Figures:
     """Measure a day of 10,000 tags, a month of 200, and aggregates of many tags at once."""
     is_quick, figures = plan.window_s < 5, Figures(row="history")
     end_ns = time.time_ns() // DAY_NS * DAY_NS - DAY_NS

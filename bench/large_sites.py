@@ -45,7 +45,7 @@ class Start(NamedTuple):
     rss_mb: float
 
 
-def large_sites(folder: Path, plan: Plan) -> Figures:
+def measure_large_sites(folder: Path, plan: Plan) -> Figures:
     """Start each site once, and compare it with the plain site or with the calibration loop."""
     is_full = plan.window_s > 10
     devices = DEVICES if is_full else DEVICES_QUICK

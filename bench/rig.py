@@ -77,10 +77,10 @@ class Proc:
             )
         self.last_line = b""
         self.first_line = threading.Event()
-        self._reader = threading.Thread(target=self._read, daemon=True)
+        self._reader = threading.Thread(target=self._read_output, daemon=True)
         self._reader.start()
 
-    def _read(self) -> None:
+    def _read_output(self) -> None:
         assert self._popen.stdout is not None
         for line in self._popen.stdout:
             self.last_line = line
@@ -174,7 +174,7 @@ def _compile_modules() -> None:
             raise RigError(f"the modules of {package} do not compile")
 
 
-def build(folder: Path) -> Programs:
+def compile_programs(folder: Path) -> Programs:
     """Compile the C programs into `folder`, and byte-compile the gateway's modules in place."""
     _compile_modules()
     compiler = shutil.which("cc") or shutil.which("gcc") or shutil.which("clang")

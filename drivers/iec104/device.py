@@ -106,7 +106,7 @@ class Device:
         return len(self._inquiries)
 
     @property
-    def delivers(self) -> bool:
+    def is_delivering(self) -> bool:
         """Whether the station is delivering: values have arrived, or it is not interrogated at start."""
         return self._has_delivered or not self._poll_settings.at_start
 
@@ -211,7 +211,7 @@ class Device:
             elif task == "clock":
                 self._set_clock(now_ns)
             elif task == "unmapped points":
-                self.intake.unmapped.tell()
+                self.intake.unmapped.log_new()
             elif task == "periodic":
                 self.intake.mark_overdue(received_ns=self._clock.wall_ns(), monotonic_ns=now_ns)
                 self.watch_periodic(now_ns)

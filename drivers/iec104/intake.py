@@ -186,7 +186,7 @@ class Intake:
         column_by_address = self._columns[asdu.type_id]
         columns = list(map(column_by_address.get, asdu.addresses))
         if asdu.cause == Why.PERIODIC:
-            self.periodic.record_periodic(columns, monotonic_ns)
+            self.periodic.measure_period(columns, monotonic_ns)
         elif self.periodic.periods_ns:
             self.periodic.record_other(columns, monotonic_ns)
         read = FAMILY_OF[asdu.type_id].read(asdu.columns)
@@ -272,7 +272,7 @@ class Intake:
 
     def _record_unmapped(self, asdu: Asdu, columns: list[int | None]) -> None:
         unknown = [address for address, column in zip(asdu.addresses, columns, strict=True) if column is None]
-        self.unmapped.note([address for address in unknown if address not in self._family_at])
+        self.unmapped.record([address for address in unknown if address not in self._family_at])
         for address in unknown:
             family = self._family_at.get(address)
             if family is None:

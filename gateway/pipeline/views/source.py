@@ -104,6 +104,11 @@ class LinkStatus(msgspec.Struct, frozen=True, kw_only=True):
     counters: dict[str, int] = {}  # additional protocol-specific counters
     devices: tuple[DeviceStatus, ...] = ()
 
+    @property
+    def is_disconnected(self) -> bool:
+        """Whether the link is down because it has no connection, rather than because no device responds."""
+        return self.state == "down" and not self.reason.startswith("connected, but ")
+
 
 class LimitStatus(msgspec.Struct, frozen=True):
     """The current usage and the limit of a bounded resource."""
@@ -313,6 +318,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     site: str
     version: str  # software version
     config_version: str  # changes whenever the compiled configuration does
+    config_errors: tuple[str, ...] = ()  # why the last reload was rejected; empty if it was not
     epoch: int
     seq: int = 0  # the last sequence number assigned
     time: str  # now, by the gateway's clock

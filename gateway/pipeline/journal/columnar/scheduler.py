@@ -26,11 +26,13 @@ from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.jobs import Jobs
 from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.journal.segment_index import Stage
+from gateway.pipeline.journal.segment_totals import DeliveredSegments
 
 if TYPE_CHECKING:
     from gateway.pipeline.journal.columnar.compaction import CompactionTask
 
 CHECK_NS: Final = 10 * NS_PER_S
+RECHECK_NS: Final = 120 * NS_PER_S  # without a change of the segments, only their age and free space change
 RETRY_NS: Final = 300 * NS_PER_S
 ATTEMPTS_MAX: Final = 3  # then a segment stays as it is until the next start
 
@@ -44,7 +46,7 @@ class CompactedLane(Protocol):
     log: Log
     pinned: tuple[Segment, ...]
 
-    def delivered_segments(self) -> tuple[Segment, ...]: ...
+    def delivered(self) -> DeliveredSegments: ...
 
     def elapsed_ns(self) -> int: ...
 
@@ -59,11 +61,16 @@ class _Job:
         self.sources: Final = sources
         self.task: Final = task
         self.is_cancelled = False  # read on the job's thread
+        self._checked: DeliveredSegments | None = None  # the last list that had all sources
 
     def is_current(self) -> bool:
         """Return whether all sources still exist and are delivered."""
-        names = {segment.name for segment in self.lane.delivered_segments()}
-        return self.lane.log.writer.state is State.RUNNING and names.issuperset(self.task.sources)
+        delivered = self.lane.delivered()
+        if delivered is not self._checked:
+            if not {segment.name for segment in delivered.segments}.issuperset(self.task.sources):
+                return False
+            self._checked = delivered
+        return self.lane.log.writer.state is State.RUNNING
 
 
 class Compactor:
@@ -101,12 +108,18 @@ class Compactor:
         self._sizes: Counter[Stage | None] = Counter()  # bytes of the delivered segments
         self._values_from_ns: int | None = None
         self._due_ns = 0  # monotonic time of the next check
+        self._checked: list[DeliveredSegments] = []  # of each lane, at the last check
+        self._recheck_ns = 0
         self._failures: Counter[tuple[Priority, str]] = Counter()  # by lane and segment name
 
     @property
     def is_running(self) -> bool:
         """Whether a job is in progress."""
         return self._job is not None
+
+    def check_soon(self) -> None:
+        """Look for a job at the next `maintain`."""
+        self._due_ns = self._recheck_ns = 0
 
     def maintain(self) -> None:
         """Start a job if one is due. Call it about every second."""
@@ -116,7 +129,10 @@ class Compactor:
                 self._job.is_cancelled = True
         elif now_ns >= self._due_ns:
             self._due_ns = now_ns + CHECK_NS
-            self._start_next()
+            delivered = [lane.delivered() for lane in self._lanes]
+            if delivered != self._checked or now_ns >= self._recheck_ns:
+                self._checked, self._recheck_ns = delivered, now_ns + RECHECK_NS
+                self._start_next()
 
     def add_stats(self, stats: RetentionStats) -> RetentionStats:
         """Return the statistics with the figures of compaction, as of its last check."""
@@ -162,7 +178,7 @@ class Compactor:
 
     def _candidates(self, lane: CompactedLane) -> list[Candidate]:
         candidates, now_ns = [], lane.elapsed_ns()
-        for segment in lane.delivered_segments():
+        for segment in lane.delivered().segments:
             metadata = segment_metadata(segment)
             if metadata is None:  # a crash left it without a footer
                 candidates.append(Candidate(segment, None, 0, 0, is_excluded=True))
@@ -256,14 +272,14 @@ class Compactor:
 
     def _on_end(self, _result: None) -> None:
         self._job = None
-        self._due_ns = 0
+        self.check_soon()
 
     def _on_failure(self, job: _Job, error: Exception) -> None:
         from gateway.pipeline.journal.columnar.compaction import CompactionCancelledError
         from gateway.pipeline.journal.columnar.file_reader import DamagedRecordError
 
         job.lane.pinned = ()
-        self._job = None
+        self._job, self._recheck_ns = None, 0
         if isinstance(error, CompactionCancelledError) or not job.is_current():
             return
         priority = job.lane.priority

@@ -12,7 +12,6 @@ from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, CLOCK_NOT_SYNCHRONISED, COMM_LOST, GOOD, UNCERTAIN
 from gateway.disk.block import Compression
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
-from gateway.pipeline.journal.columnar.scheduler import CHECK_NS
 from gateway.pipeline.journal.historian import RunningEpoch
 from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.settings import JournalSettings
@@ -89,7 +88,7 @@ class Site:
         """Run compaction until nothing is left to do, or for this many jobs."""
         self.is_allowed = True
         for _ in range(jobs):
-            self.journal.compactor._due_ns -= CHECK_NS
+            self.journal.compactor.check_soon()
             self.journal.compactor.maintain()
             if not self.journal.compactor.is_running:
                 break

@@ -46,7 +46,7 @@ def run_for(site, by_ns):
     site.wait(by_ns)
     site.journal.maintain()
     site.compact()
-    site.journal.compactor._due_ns = 0
+    site.journal.compactor.check_soon()
     site.journal.maintain()
 
 

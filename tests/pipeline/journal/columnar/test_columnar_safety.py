@@ -112,6 +112,14 @@ def test_nothing_is_compacted_while_it_is_not_allowed():
     assert not site.journal.compactor.is_running
 
 
+def test_idle_compactor_does_not_read_the_footers_again(monkeypatch):
+    site = recorded()
+    site.compact()
+    monkeypatch.setattr(scheduler, "segment_metadata", lambda _: pytest.fail("nothing has changed"))
+    site.wait(scheduler.RECHECK_NS - 1)
+    site.journal.compactor.maintain()
+
+
 def test_retention_can_delete_the_source_of_a_running_job():
     site = recorded()
     site.is_allowed = True
@@ -144,7 +152,7 @@ def test_failed_job_is_reported_retried_and_then_skipped(monkeypatch, caplog):
     monkeypatch.setattr(compaction, "compact", compact)
     with caplog.at_level(logging.ERROR):
         for _ in range(scheduler.ATTEMPTS_MAX):
-            site.compact()
+            site.compact(1)
             assert site.journal.stats().history.compaction_error.startswith(f"normal/{first}: ")
             site.wait(scheduler.RETRY_NS)
     assert len(caplog.records) == scheduler.ATTEMPTS_MAX
