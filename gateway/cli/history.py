@@ -119,7 +119,8 @@ def show_history(
         query_gateway(url, tags, query_params) if state is None else query_journal(state, tags, query_params)
     )
     seen: set[str] = set()
-    pages = _tracking_names(pages, seen)
+    notes: list[str] = []
+    pages = _tracking_names(_noting_expiry(pages, notes), seen)
     try:
         if form == "csv":
             count = write_csv(pages, limit, sys.stdout)
@@ -131,15 +132,25 @@ def show_history(
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
     unknown_tags = [] if state is not None else _unknown_tag_messages(url, tags, seen)
-    for message in unknown_tags:
+    for message in (*notes, *unknown_tags):
         echo(message, err=True)
-    if not count and not unknown_tags:
+    if not (count or notes or unknown_tags):
         echo(
             f"no values recorded for {', '.join(tags)} from {params['from']} to {params['to']}; `journal: "
             "history` in the configuration selects what is recorded",
             err=True,
         )
     return 0
+
+
+def _noting_expiry(pages: Iterator[HistoryAnswer], notes: list[str]) -> Iterator[HistoryAnswer]:
+    """Yield the pages unchanged, adding a message to `notes` if the range includes expired values."""
+    for page in pages:
+        if page.values_from:
+            notes.append(
+                f"before {page.values_from} only hourly aggregates are kept: use --every 1h to see them"
+            )
+        yield page
 
 
 def _tracking_names(pages: Iterator[HistoryAnswer], seen: set[str]) -> Iterator[HistoryAnswer]:
@@ -229,10 +240,16 @@ def query_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -
     filesystem = RealFileSystem()
     views = inspect_journal(journal_directory(state), filesystem)
     damage: list[Damage] = []
+
+    def refresh() -> None:
+        for view in views:
+            view.refresh(filesystem)
+
     historian = Historian(
         [HistoryLane(view.name, view, LaneIndex()) for view in views],
         filesystem=filesystem,
         report=lambda _, found: damage.append(found),
+        refresh=refresh,
     )
     while True:
         page = _run_to_completion(historian.query(query, RunningEpoch(now_ns, 0)))

@@ -22,6 +22,7 @@ class Calendar(NamedTuple):
 
     every: Every
     zone: tzinfo
+    is_rounded: bool = False  # each boundary is rounded down to a full hour of UTC
 
 
 class Bucket(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,3 +84,6 @@ class Page(msgspec.Struct, frozen=True, kw_only=True):
     rows: Sequence[Sample | Gap | Bucket]
     after: str
     widened: HistoryQuery | None = None  # the query that was answered, if its spans had to be changed
+    values_from_ns: int | None = (
+        None  # for raw rows: the range starts earlier, where only aggregates are kept
+    )

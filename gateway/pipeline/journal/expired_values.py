@@ -7,8 +7,8 @@ from collections.abc import Iterable
 import msgspec
 
 from gateway.core.history import HistoryQuery
+from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.parts import IndexedSegments
-from gateway.pipeline.journal.segment_index import ANY_TIME
 from gateway.pipeline.journal.span_grid import HOUR_NS, Spans
 
 
@@ -17,36 +17,39 @@ def with_values(segments: IndexedSegments) -> IndexedSegments:
     return [indexed for indexed in segments if indexed[1].has_values]
 
 
-def expired_until_ns(lanes: Iterable[IndexedSegments], query: HistoryQuery) -> int | None:
-    """Return the time up to which only aggregates are kept, or None if the query needs none of them.
-
-    A timestamp from a clock that was ahead does not count: it would coarsen all current trends.
-    """
+def expired_until_ns(lanes: Iterable[IndexedSegments], query: HistoryQuery, now_ns: int) -> int | None:
+    """Return the time up to which only aggregates are kept, or None if the query needs none of them."""
     ends, is_needed = [], False
     for segments in lanes:
-        starts = (index.runs[0].first_ns for _, index in segments if index.has_values and index.runs)
-        values_ns = min(starts, default=ANY_TIME[1])
-        for low_ns, high_ns in (index.bounds() for _, index in segments if not index.has_values):
-            ends.append(min(high_ns + 1, values_ns))
+        expired = [indexed for indexed in segments if not indexed[1].has_values]
+        if not expired:
+            continue
+        # A timestamp from a clock that was ahead must not coarsen all current trends. No expired value can be
+        # newer than the running time since it was recorded allows.
+        latest_ns = now_ns - (_sealed_ns(segments) - _sealed_ns(expired))
+        for low_ns, high_ns in (index.bounds() for _, index in expired):
+            ends.append(min(high_ns + 1, latest_ns))
             is_needed |= low_ns < query.to_ns and ends[-1] > query.from_ns
     return max(ends) if is_needed else None
 
 
-def without_expired_range(segments: IndexedSegments, query: HistoryQuery) -> IndexedSegments:
-    """Omit the aggregates that reach into the query's range, and all older ones.
+def _sealed_ns(segments: IndexedSegments) -> int:
+    """Return the running time at which the newest of the sealed segments was sealed."""
+    notes = (segment_metadata(segment) for segment, _ in reversed(segments))
+    return next((note.elapsed_ns for note in notes if note is not None), 0)
 
-    Those that end before it stay, because they have the last value of a tag that has not changed since.
+
+def without_expired_range(segments: IndexedSegments, query: HistoryQuery) -> IndexedSegments:
+    """Omit the aggregates that reach into the query's range, and all older segments.
+
+    Aggregates that end before it stay, because they have the last value of a tag that has not changed since.
     """
     reaching = [
-        segment.index
-        for segment, index in segments
+        number
+        for number, (_, index) in enumerate(segments)
         if not index.has_values and index.bounds()[1] >= query.from_ns
     ]
-    if not reaching:
-        return segments
-    return [
-        (segment, index) for segment, index in segments if index.has_values or segment.index > reaching[-1]
-    ]
+    return segments[reaching[-1] + 1 :] if reaching else segments
 
 
 def hourly_spans(spans: Spans, expired_ns: int) -> Spans:
@@ -55,7 +58,10 @@ def hourly_spans(spans: Spans, expired_ns: int) -> Spans:
         spans = msgspec.structs.replace(spans, to_ns=_next_hour(spans.to_ns))
     if spans.is_on_hours(spans.from_ns - 1, expired_ns):
         return spans
-    return Spans(spans.from_ns - spans.from_ns % HOUR_NS, spans.to_ns, _next_hour(spans.every_ns))
+    from_ns = spans.from_ns - spans.from_ns % HOUR_NS
+    if spans.calendar is not None:
+        return Spans(from_ns, spans.to_ns, spans.every_ns, spans.calendar._replace(is_rounded=True))
+    return Spans(from_ns, spans.to_ns, _next_hour(spans.every_ns))
 
 
 def _next_hour(time_ns: int) -> int:

@@ -82,14 +82,17 @@ class Historian:
         *,
         filesystem: FileSystem,
         report: Callable[[str, Damage], None],
+        refresh: Callable[[], None] = lambda: None,
     ) -> None:
         """Initialise the historian.
 
-        `report(lane, damage)` is called on the reading thread for corrupt data.
+        `report(lane, damage)` is called on the reading thread for corrupt data. `refresh` is called if a
+        segment has disappeared, for lanes that do not update their list of segments themselves.
         """
         self._lanes = lanes
         self._filesystem = filesystem
         self._report = report
+        self._refresh = refresh
         self._query_caches = QueryCaches()
         self._corrected_indexes: OrderedDict[
             tuple[str, int], tuple[SegmentIndex, tuple[Boot, ...], SegmentIndex]
@@ -112,6 +115,7 @@ class Historian:
                     if not page.after:
                         self._query_caches.discard(query.wanted)
                     return page
+                self._refresh()
         except OSError as error:
             raise StorageError(f"{error.filename or 'history'}: cannot read: {error.strerror}") from error
         raise HistoryError(
@@ -156,7 +160,8 @@ class Historian:
                         if len(rows) == query.limit:
                             return Page(rows=rows, after=_token(rows[-1].key))
                         rows.append(row)
-        return Page(rows=rows, after="")
+        expired_ns = expired_until_ns(segments_by_lane.values(), query, now.wall_ns)
+        return Page(rows=rows, after="", values_from_ns=expired_ns)
 
     # Aggregates
 
@@ -165,7 +170,9 @@ class Historian:
         if every_ns is None or every_ns <= 0:
             raise HistoryError("every: expected a duration above 0")
         segments_by_lane = yield from self._indexed_segments()
-        expired_ns = expired_until_ns(segments_by_lane.values(), query) if query.may_widen_spans else None
+        expired_ns = (
+            expired_until_ns(segments_by_lane.values(), query, now.wall_ns) if query.may_widen_spans else None
+        )
         if expired_ns is None:
             if query.functions or not query.may_widen_spans:
                 segments_by_lane = {
@@ -183,7 +190,9 @@ class Historian:
             query, from_ns=spans.from_ns, to_ns=spans.to_ns, every_ns=spans.every_ns, calendar=spans.calendar
         )
         page = yield from self._aggregate(widened, now, spans.every_ns, segments_by_lane)
-        return Page(rows=page.rows, after=page.after, widened=None if widened == query else widened)
+        if widened == query or widened.calendar is not None:  # the next page must repeat a calendar's range
+            return page
+        return Page(rows=page.rows, after=page.after, widened=widened)
 
     def _aggregate(
         self,
@@ -314,7 +323,7 @@ class Historian:
                     try:
                         segment_index = lane.places.read(self._filesystem, segment)
                     except FileNotFoundError:
-                        continue
+                        raise SegmentGoneError(segment.name) from None
                     yield
                 if segment_index is not None:
                     lane_segments.append((segment, self._corrected_index(lane, segment, segment_index)))

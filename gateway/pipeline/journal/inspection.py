@@ -1,21 +1,22 @@
 """Read-only inspection of a journal directory: nothing is locked, truncated, written or created.
 
 It is meant for a stopped gateway, but also works on a running one. A write in progress then appears as a torn
-tail, and files that are deleted meanwhile are skipped.
+tail. Files that are deleted meanwhile are skipped, and those that are rewritten are read in their new form.
 """
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
 from gateway.core.errors import StorageError
 from gateway.core.point import Priority
-from gateway.disk.filesystem import FileSystem
+from gateway.disk.filesystem import File, FileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.record import Damage, Position
 from gateway.disk.recovery import scan, superseded_segments
@@ -29,6 +30,7 @@ from gateway.pipeline.journal.lane_inventory import LaneInventory
 from gateway.pipeline.journal.reader import Reader, Record
 
 _READ_BYTES: Final = 1 << 20
+_ATTEMPTS_MAX: Final = 20  # to list a lane whose files are being replaced
 
 
 class LaneView(msgspec.Struct):
@@ -76,10 +78,50 @@ class LaneView(msgspec.Struct):
                 if is_compacted:  # its records are read more than once
                     reported.add((damage.segment, damage.offset))
 
-        for is_compacted, segments in itertools.groupby(self.files, is_columnar):
-            part = msgspec.structs.replace(self, files=list(segments))
-            read = _compacted_records if is_compacted else _row_records
-            yield from read(part, filesystem, after, report)
+        view, end, strict = self, self.last, cast("FileSystem", _ListedFiles(filesystem))
+        while True:
+            try:
+                for is_compacted, segments in itertools.groupby(view.files, is_columnar):
+                    read = _compacted_records if is_compacted else _row_records
+                    for record in read(
+                        msgspec.structs.replace(view, files=list(segments)), strict, after, report
+                    ):
+                        if record.position > end:
+                            return
+                        yield record
+                        after = record.position
+            except _ReplacedError:
+                view = msgspec.structs.replace(view)
+                view.refresh(filesystem)
+            else:
+                return
+
+    def refresh(self, filesystem: FileSystem) -> None:
+        """List the segments again, after a running gateway has rewritten some. Raises `StorageError`."""
+        if self.files:
+            directory = self.files[0].path.parent
+            try:
+                view = _inspect_lane(self.priority, directory, filesystem, 0)
+            except OSError as error:
+                raise StorageError(f"{error.filename or directory}: cannot read: {error.strerror}") from error
+            self.files = [] if view is None else view.files
+
+
+class _ReplacedError(Exception):
+    """A running gateway has deleted or rewritten a listed segment."""
+
+
+class _ListedFiles:
+    """Opens listed segments for a reader, which would skip a missing one without notice."""
+
+    def __init__(self, filesystem: FileSystem) -> None:
+        self._filesystem = filesystem
+
+    def open_read(self, path: Path) -> File:
+        try:
+            return self._filesystem.open_read(path)
+        except FileNotFoundError:
+            raise _ReplacedError from None
 
 
 def _row_records(
@@ -106,8 +148,6 @@ def _compacted_records(
         yield from _row_records(msgspec.structs.replace(view, files=[segment]), filesystem, after, report)
         try:
             yield from columnar_records(filesystem, segment, index, after, report)
-        except FileNotFoundError:  # a running gateway has deleted or rewritten it
-            continue
         except OSError as error:
             raise StorageError(f"{segment.path}: cannot read: {error.strerror}") from error
 
@@ -142,6 +182,15 @@ def inspect_journal(directory: Path, filesystem: FileSystem) -> list[LaneView]:
 
 
 def _inspect_lane(priority: Priority, directory: Path, filesystem: FileSystem, epoch: int) -> LaneView | None:
+    for _ in range(_ATTEMPTS_MAX):
+        with contextlib.suppress(_ReplacedError):
+            return _list_lane(priority, directory, filesystem, epoch)
+    raise StorageError(
+        f"{directory}: the files change faster than they can be read: retry, or stop the gateway"
+    )
+
+
+def _list_lane(priority: Priority, directory: Path, filesystem: FileSystem, epoch: int) -> LaneView | None:
     inventory = LaneInventory(directory, filesystem)
     inventory.read(epoch)
     try:
@@ -153,10 +202,7 @@ def _inspect_lane(priority: Priority, directory: Path, filesystem: FileSystem, e
     view = LaneView(priority, [], None, 0, None, [])
     history = RecoveredState()
     for number, (_, name) in enumerate(names, 1):
-        try:
-            file = filesystem.open_read(directory / name)
-        except FileNotFoundError:  # a running gateway deleted it after all cursors had passed it
-            continue
+        file = _ListedFiles(filesystem).open_read(directory / name)
         try:
             size = file.size()
             segment = read_footer(file, directory / name, size)

@@ -55,9 +55,12 @@ class Spans(msgspec.Struct, frozen=True):
 
 @lru_cache(maxsize=64)
 def _number_at(calendar: Calendar, time_ns: int) -> int:
+    if calendar.is_rounded:
+        time_ns += HOUR_NS - 1 - time_ns % HOUR_NS
     return calendar.every.number_at(time_ns, calendar.zone)
 
 
 @lru_cache(maxsize=256)
 def _start_ns(calendar: Calendar, number: int) -> int:
-    return calendar.every.start_ns(number, calendar.zone)
+    start_ns = calendar.every.start_ns(number, calendar.zone)
+    return start_ns - start_ns % HOUR_NS if calendar.is_rounded else start_ns

@@ -102,6 +102,8 @@ class HistoryAnswer(msgspec.Struct, frozen=True, kw_only=True):
     every_s: float | None = None
     rows: list[Row]
     after: str | None
+    # on the last page of values: before this time only hourly aggregates are kept
+    values_from: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class HistorySource(Protocol):
@@ -222,6 +224,7 @@ def build_response(query: HistoryQuery, page: Page) -> HistoryAnswer:
         every_s=None if query.every_ns is None else query.every_ns / 1e9,
         rows=[_row(row, query.functions) for row in page.rows],
         after=page.after or None,
+        values_from=msgspec.UNSET if page.values_from_ns is None else rfc3339(page.values_from_ns),
     )
 
 

@@ -28,12 +28,11 @@ from gateway.pipeline.journal.columnar.file_reader import ColumnarReader, slabs_
 from gateway.pipeline.journal.columnar.file_writer import ColumnarWriter
 from gateway.pipeline.journal.columnar.overlaps import interleaved_names
 from gateway.pipeline.journal.columnar.slab import Slab
-from gateway.pipeline.journal.columnar.transposition import Transposition
+from gateway.pipeline.journal.columnar.transposition import SLAB_BYTES_MAX, Transposition
 from gateway.pipeline.journal.lane_index import LaneIndex
 from gateway.pipeline.journal.segment_index import Chunk, Columnar, SegmentIndex, Stage
 
 SLAB_SAMPLES_MAX: Final = 200_000  # slabs are joined up to this size, which bounds the memory of any reader
-SLAB_BYTES_MAX: Final = 8 << 20  # the same for long texts and structures, before compression
 
 
 class CompactionTask(msgspec.Struct, frozen=True, kw_only=True):
@@ -181,13 +180,14 @@ def _interleaved_layouts(layouts: dict[bytes, list[tuple[ColumnarReader, LayoutE
 def _joined_slabs(slabs: Sequence[tuple[ColumnarReader, SlabEntry]], *, may_join: bool) -> Iterator[Slab]:
     joined, count, size = Slab(), 0, 0
     for reader, entry in slabs:
-        if count and (not may_join or count + entry.count > SLAB_SAMPLES_MAX or size > SLAB_BYTES_MAX):
+        if count and (
+            not may_join or count + entry.count > SLAB_SAMPLES_MAX or size + entry.size > SLAB_BYTES_MAX
+        ):
             yield joined
             joined, count, size = Slab(), 0, 0
         assert entry.values is not None
-        before = reader.bytes_decompressed
         joined.extend(reader.slab(entry.values))
-        count, size = count + entry.count, size + reader.bytes_decompressed - before
+        count, size = count + entry.count, size + entry.size
     if count:
         yield joined
 

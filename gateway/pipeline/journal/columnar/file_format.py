@@ -16,6 +16,8 @@ from gateway.pipeline.journal.columnar.integers import PackedIntegers
 from gateway.pipeline.journal.columnar.values import PackedValues
 
 VERSION: Final = 1
+_NUMERIC_BYTES_MAX: Final = 16  # stored size of a number with its own timestamp
+_BYTES_PER_SAMPLE: Final = 40  # this much of a stored array takes as much memory as a decoded sample
 
 Extent: TypeAlias = tuple[int, int]
 """The offset and length of a record in the file."""
@@ -72,9 +74,15 @@ class SlabEntry(msgspec.Struct, array_like=True, frozen=True, gc=False):
     high_ns: int
     count: int  # number of samples
     columns: int  # number of tags that have samples
+    size: int  # bytes of its columns before compression
     is_undated: bool  # some timestamps come from an unsynchronised clock and may still be corrected
     values: Extent | None  # None once only aggregates are kept
     outline: Extent | None  # None if it would not be much smaller than the values
+
+    def weight(self, columns: int) -> int:
+        """Estimate the memory for the samples of some columns, as a number of numeric samples."""
+        large_bytes = max(0, self.size - _NUMERIC_BYTES_MAX * self.count)  # any column may hold all of them
+        return self.count * columns // self.columns + large_bytes // _BYTES_PER_SAMPLE
 
 
 class LayoutEntry(msgspec.Struct, array_like=True, frozen=True, gc=False):

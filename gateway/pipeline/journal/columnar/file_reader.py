@@ -62,7 +62,6 @@ class ColumnarReader:
                 f"{VERSION}: start the newer version again"
             )
         self.bytes_read = 0
-        self.bytes_decompressed = 0
         self.damage: list[Damage] = []  # damage that lost nothing, because a copy was intact
         self._file = file
         self._segment = segment
@@ -110,6 +109,4 @@ class ColumnarReader:
         entry = record.entry_at(self._file.pread(length, offset), 0, segment.salt, offset)
         if entry is None or entry.type != RecordType.COLUMNS:
             raise DamagedRecordError(Damage(segment.name, offset, length, segment.after, None))
-        data = self._decompress(entry.body)
-        self.bytes_decompressed += len(data)
-        return data
+        return self._decompress(entry.body)

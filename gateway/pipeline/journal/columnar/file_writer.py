@@ -60,6 +60,7 @@ class ColumnarWriter:
         self._buffer = bytearray(encode_header(segment, lane=lane, created_ns=created_ns))
         self._offset = HEADER_BYTES
         self._synced = 0
+        self._plain_bytes = 0  # before compression
 
     def add_layout(self, content: bytes) -> bytes:
         """Store a layout's definition unless it is known, and return its digest.
@@ -81,6 +82,9 @@ class ColumnarWriter:
         if outline is not None and self._keeps_values and outline.count > count * OUTLINE_SHARE_MAX:
             outline = None
         low_ns, high_ns = slab.bounds_ns()
+        written = self._plain_bytes
+        values = self._add_columns(slab) if self._keeps_values or outline is None else None
+        outline_extent = None if outline is None else self._add_columns(outline)
         entry = SlabEntry(
             first=slab.records.position(0),
             last=slab.records.position(-1),
@@ -89,8 +93,9 @@ class ColumnarWriter:
             count=count,
             columns=len(slab.columns),
             is_undated=slab.is_undated and self._keeps_values,
-            values=self._add_columns(slab) if self._keeps_values or outline is None else None,
-            outline=None if outline is None else self._add_columns(outline),
+            size=self._plain_bytes - written,
+            values=values,
+            outline=outline_extent,
         )
         self._layouts[digest][2].append(entry)
         self.times = min(self.times[0], entry.low_ns), max(self.times[1], entry.high_ns)
@@ -125,6 +130,7 @@ class ColumnarWriter:
         return self._add(_encode(pack_header(slab.records, blocks, block)))
 
     def _add(self, data: bytes) -> Extent:
+        self._plain_bytes += len(data)
         # With the position before the segment, a truncated file is recognised as missing all its records.
         return self._append(RecordType.COLUMNS, self._segment.after, self._compress(data))
 

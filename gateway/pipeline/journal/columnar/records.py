@@ -36,8 +36,6 @@ def columnar_records(
     A value that two rules recorded appears only for the first. The protocol's own quality bits are not kept.
     """
     assert index.columnar is not None
-    size = max(1, len(index.chunks) * WINDOW_SAMPLES // max(1, index.columnar.count))
-    ends = [*(chunk.after for chunk in index.chunks[size::size]), segment.last]
     layouts = Layouts()
     with contextlib.closing(filesystem.open_read(segment.path)) as file:
         reader = ColumnarReader(file, segment, index.columnar, zstandard.ZstdDecompressor())
@@ -49,6 +47,9 @@ def columnar_records(
             return
         for gap in directory.gaps:
             report(Damage(segment.name, 0, 0, gap.after, gap.before, "damaged before it was compacted"))
+        weight = sum(slab.weight(slab.columns) for entry in directory.layouts for slab in slabs_of(entry))
+        size = max(1, len(index.chunks) * WINDOW_SAMPLES // max(1, weight))
+        ends = [*(chunk.after for chunk in index.chunks[size::size]), segment.last]
         for upto in (end for end in ends if end > after):
             records: list[Record] = []
             for entry in directory.layouts:

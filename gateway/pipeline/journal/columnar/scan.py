@@ -222,7 +222,7 @@ class ColumnarScan:
                 for slab in selected.slabs
                 if (columns := tuple([column for column in slab.columns if column[1].name not in left_out]))
             ]
-            expected = sum(slab.entry.count * len(slab.columns) // slab.entry.columns for slab in slabs)
+            expected = sum(slab.entry.weight(len(slab.columns)) for slab in slabs)
             size = max(1, len(chunks) * WINDOW_SAMPLES // max(1, expected))
             numbers = range(chunk - chunk % size, min(len(chunks), chunk - chunk % size + size))
             after = chunks[numbers.start].after

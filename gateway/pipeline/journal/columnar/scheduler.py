@@ -169,6 +169,8 @@ class Compactor:
                 )
             )
         ]
+        if not choices:
+            self.error = ""  # the segment has been deleted, or stays as it is
         if not choices or self._jobs.is_closing() or not self._is_allowed():
             return
         lane, choice = max(choices, key=lambda item: item[1].sources[0].age_ns)

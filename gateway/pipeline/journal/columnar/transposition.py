@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
@@ -20,6 +21,7 @@ from gateway.pipeline.journal.columnar.file_writer import ColumnarWriter
 from gateway.pipeline.journal.columnar.slab import Slab, origin_of
 
 MEMORY_BYTES_MAX: Final = 64 << 20  # the collected slabs are written when their estimated size reaches this
+SLAB_BYTES_MAX: Final = 2 << 20  # before compression; a reader decodes a slab's column as a whole
 _SAMPLE_BYTES: Final = 40
 _DETAILS_BYTES: Final = 120  # in addition, for a sample with its own quality or timestamp
 _RECORD_BYTES: Final = 200
@@ -47,6 +49,7 @@ class Transposition:
         ] = {}  # by ID: digest, points, configuration version
         self._streams: dict[int, str] = {}
         self._slabs: dict[bytes, Slab] = {}  # by digest
+        self._slab_bytes: Counter[bytes] = Counter()  # size of their records
         self._memory_bytes = 0
         self._last_ns = 0  # gateway time of the last record
         self._gap_after: Position | None = None  # start of damage whose end has not been reached
@@ -94,18 +97,24 @@ class Transposition:
             self._writer.origins[origin] = Origin(self._streams.get(entry.stream, ""), version)
         slab.add_batch(entry, batch)
         self._memory_bytes += _estimated_bytes(entry, batch)
+        self._slab_bytes[digest] += len(entry.body)
         if self._memory_bytes >= MEMORY_BYTES_MAX:
             self._flush()
+        elif self._slab_bytes[digest] >= SLAB_BYTES_MAX:
+            self._write(digest)
 
     def _flush(self) -> None:
         while self._slabs:
-            self._check_cancelled()
-            digest = next(iter(self._slabs))
-            slab = self._slabs.pop(digest)
-            if slab.columns:
-                slab.correct_times(self._boots)
-                self._writer.add_slab(digest, slab)
+            self._write(next(iter(self._slabs)))
         self._memory_bytes = 0
+
+    def _write(self, digest: bytes) -> None:
+        self._check_cancelled()
+        slab = self._slabs.pop(digest)
+        del self._slab_bytes[digest]
+        if slab.columns:
+            slab.correct_times(self._boots)
+            self._writer.add_slab(digest, slab)
 
     def _unreadable(self, entry: Entry, segment: Segment, reason: str) -> None:
         epoch, seq = entry.position

@@ -5,22 +5,26 @@ from __future__ import annotations
 import asyncio
 import json
 from types import SimpleNamespace
+from zoneinfo import ZoneInfo
 
 import msgspec
 import pytest
 
 from gateway.api.management.history import HistoryQuery as ChartQuery
 from gateway.api.management.history import HistoryResource
+from gateway.core.formatting import rfc3339
 from gateway.core.time_functions import FunctionCall
-from gateway.pipeline.journal.columnar import file_reader, transposition
+from gateway.pipeline.journal.columnar import file_reader, scan, transposition
 from gateway.pipeline.journal.columnar.slab import Slab
 from gateway.pipeline.journal.historian import HistoryError, RunningEpoch
 from gateway.pipeline.journal.segment_index import Stage
+from gateway.pipeline.views.history import build_query
 from tests.pipeline.journal.columnar.compacting import (
     HOUR_NS,
     LIMITS,
     PUMP,
     SECOND_NS,
+    SETTINGS,
     START_NS,
     Site,
     layout,
@@ -124,6 +128,56 @@ def test_expired_timestamp_from_the_future_does_not_coarsen_current_trends():
         from_ns=from_ns, to_ns=from_ns + HOUR_NS, every_ns=MINUTE_NS, wanted=level, may_widen_spans=True
     )
     assert [row.mean for row in rows] == list(range(60))
+
+
+@pytest.mark.parametrize("cause", ["start with a wrong clock", "older segment that cannot be reduced"])
+def test_aggregates_are_found_whatever_the_other_segments_hold(cause):
+    site = Site(limits=LONG)
+    ramp(site, 1)
+    site.compact()
+    if cause.startswith("older"):
+        site.disk.open(site.journal.segments(N)[0].path).inode.content[100] ^= 1
+    ramp(site, 6)
+    run_for(site, 3 * DAY_NS)
+    if cause.startswith("start"):
+        now_ns = site.clock.wall_ns()
+        site.restart(SECOND_NS - now_ns)
+        site.seal()
+        ramp(site, 1)
+        site.clock.now_wall_ns += now_ns
+    query = {"from_ns": START_NS + 2 * HOUR_NS, "to_ns": START_NS + 3 * HOUR_NS, "wanted": level}
+    rows = site.rows(**query, every_ns=20 * MINUTE_NS, may_widen_spans=True)
+    assert [(row.count, row.mean) for row in rows] == [(60, 29.5)]
+    if cause.startswith("older"):  # a window must not get the value of that segment
+        assert site.rows(**query, every_ns=HOUR_NS) == []
+    assert [page.values_from_ns for page in site.pages(**query)] == [START_NS + 419 * MINUTE_NS + 1]
+
+
+def test_days_on_half_hours_stay_days_where_only_aggregates_are_kept():
+    site = expired_site()
+    parameters = {"from": "2023-10-01", "to": "2023-12-01", "every": "month", "zone": "Asia/Kolkata"}
+    query = build_query(["pump/level"], parameters, site.clock.wall_ns(), ZoneInfo("Asia/Kolkata"))
+    rows = site.rows(**msgspec.structs.asdict(query))
+    assert [(rfc3339(row.start_ns), row.count) for row in rows] == [
+        ("2023-09-30T18:00:00.000Z", 0), ("2023-10-31T18:00:00.000Z", 420),
+    ]  # fmt: skip
+
+
+def test_page_of_large_values_decodes_a_bounded_number_of_bytes(monkeypatch):
+    monkeypatch.setattr(scan, "WINDOW_SAMPLES", 5000)
+    monkeypatch.setattr(transposition, "SLAB_BYTES_MAX", 200_000)
+    site = Site(settings=msgspec.structs.replace(SETTINGS, segment_bytes=16 << 20))
+    for number in range(400):
+        site.put(PUMP, [f"{number}" + "x" * 10_000], columns=(0,))
+        site.wait(SECOND_NS)
+    site.seal()
+    site.compact()
+    decoded, real = [], file_reader.unpack_column
+    monkeypatch.setattr(
+        file_reader, "unpack_column", lambda stored: decoded.append(stored.count) or real(stored)
+    )
+    assert len(next(site.pages(from_ns=START_NS, to_ns=START_NS + HOUR_NS, limit=5)).rows) == 5
+    assert 0 < sum(decoded) <= 60
 
 
 def test_unchanged_tag_keeps_its_value_from_the_aggregates():

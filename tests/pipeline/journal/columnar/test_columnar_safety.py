@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import errno
 import functools
+import itertools
 import logging
 
 import pytest
 
 from gateway.core.errors import StorageError
+from gateway.core.history import HistoryQuery
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.columnar import compaction, file_reader, policy, scheduler
-from gateway.pipeline.journal.historian import RunningEpoch
+from gateway.pipeline.journal.historian import Historian, RunningEpoch
+from gateway.pipeline.journal.inspection import inspect_journal
+from gateway.pipeline.journal.lane_index import LaneIndex
+from gateway.pipeline.journal.lane_scan import HistoryLane
 from gateway.pipeline.journal.segment_index import Stage
 from tests.disk.faulty import Crash
 from tests.pipeline.journal.columnar.compacting import (
@@ -25,6 +30,7 @@ from tests.pipeline.journal.columnar.compacting import (
     exactly,
     record_plant,
 )
+from tests.pipeline.journal.historian_model import complete_page
 from tests.pipeline.journal.support import JOURNAL_DIR, N
 
 LANE_DIR = JOURNAL_DIR / "normal"
@@ -157,6 +163,7 @@ def test_failed_job_is_reported_retried_and_then_skipped(monkeypatch, caplog):
             site.wait(scheduler.RETRY_NS)
     assert len(caplog.records) == scheduler.ATTEMPTS_MAX
     site.compact()
+    assert not site.journal.stats().history.compaction_error
     assert site.stages() == [None, Stage.TRANSPOSED, None]
     assert values(site) == expected
 
@@ -217,6 +224,29 @@ def test_damaged_columnar_segment_is_left_as_it_is():
     assert site.stages()[0] is Stage.TRANSPOSED
     assert site.journal.stats().quarantined
     assert values(site) == expected
+
+
+@pytest.mark.parametrize("read_first", [0, 1, 100])
+def test_dump_follows_segments_that_are_compacted_meanwhile(read_first):
+    site = recorded()
+    view = next(view for view in inspect_journal(JOURNAL_DIR, site.disk) if view.files)
+    expected = [record.position for record in view.records(site.disk)]
+    records = view.records(site.disk)
+    first = list(itertools.islice(records, read_first))
+    site.compact()
+    assert [record.position for record in (*first, *records)] == expected
+
+
+def test_offline_query_follows_segments_that_are_compacted_meanwhile():
+    site = recorded()
+    view = next(view for view in inspect_journal(JOURNAL_DIR, site.disk) if view.files)
+    historian = Historian(
+        [HistoryLane(view.name, view, LaneIndex())], filesystem=site.disk, report=lambda *_: None,
+        refresh=lambda: view.refresh(site.disk),
+    )  # fmt: skip
+    site.compact()
+    query = HistoryQuery(wanted=lambda _device, _tag: True, **ALL)
+    assert exactly(complete_page(historian.query(query, RunningEpoch(0, 0))).rows) == values(site)
 
 
 def test_newer_format_is_named_and_not_misread(monkeypatch):
