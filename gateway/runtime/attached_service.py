@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -119,7 +120,7 @@ class AttachedService(Part):
             self._error = self._error or "not running: it starts with the next configuration change"
             return
         try:
-            await self._call(self.service.start(_unless_failed(section)))
+            await self._call(partial(self.service.start, _unless_failed(section)))
         except Exception as error:
             if self.kind.is_vital:
                 raise
@@ -132,7 +133,7 @@ class AttachedService(Part):
         if not isinstance(self.service, FlowService) or isinstance(section, Exception):
             return 0
         try:
-            return await self._call(self.service.release(section))
+            return await self._call(partial(self.service.release, section))
         except Exception as error:
             if not self.kind.installed_feature:
                 raise
@@ -149,7 +150,7 @@ class AttachedService(Part):
         if self._lacks_values(section):
             return True
         try:
-            is_complete = await self._call(self.service.reload(_unless_failed(section)))
+            is_complete = await self._call(partial(self.service.reload, _unless_failed(section)))
         # the service keeps its old configuration, and the others still reload
         except Exception as error:  # noqa: BLE001
             reason = self._report("failed to apply its new configuration", error)
@@ -166,7 +167,7 @@ class AttachedService(Part):
         """Stop the service. The caller has cleared `is_running`."""
         assert self.service is not None
         try:
-            await _call_guarded(self.service.stop(), STOP_S)
+            await _call_guarded(self.service.stop, STOP_S)
         except Exception as error:  # noqa: BLE001 - the other services must still stop cleanly
             self._report("did not stop cleanly", error)
 
@@ -184,7 +185,7 @@ class AttachedService(Part):
         is_usable = not isinstance(section, Exception)
         return is_usable and isinstance(self.service, FlowService) and not self._is_connected
 
-    async def _call(self, call: Coroutine[Any, Any, T]) -> T:
+    async def _call(self, call: Callable[[], Awaitable[T]]) -> T:
         return await _call_guarded(call, INSTALLED_START_S if self.kind.installed_feature else None)
 
     def _mark_running(self, section: Any) -> None:
@@ -321,14 +322,19 @@ class AttachedService(Part):
         return {"service": self.kind.name, **({"feature": feature} if feature else {})}
 
 
-async def _call_guarded(call: Coroutine[Any, Any, T], timeout_s: float | None) -> T:
+async def _call_guarded(call: Callable[[], Awaitable[T]], timeout_s: float | None) -> T:
     """Await a call into a service with a timeout, converting every kind of failure to an `Exception`."""
+
+    # A third-party method need not be a coroutine function: it can raise when called, or return a future.
+    async def run() -> T:
+        return await call()
+
     deadline = asyncio.timeout(timeout_s)
     final_deadline = asyncio.timeout(None if timeout_s is None else timeout_s + CLEANUP_S)
     try:
         with stray_cancellation_as_error():
             async with final_deadline, deadline:
-                return await closed_at(final_deadline, call)
+                return await closed_at(final_deadline, run())
     except TimeoutError as error:
         if not deadline.expired():
             raise
