@@ -51,6 +51,8 @@ def _top_level_fields(map_: DocumentMap) -> set[str]:
     def all_places() -> Iterator[str]:
         yield from map_.read.when
         for field in map_.read.fields.values():
-            yield from (field.at, *field.when)
+            if field.at is not None:  # a field with a `body` has no path
+                yield field.at
+            yield from field.when
 
     return {field_path.split(".")[0].split("[")[0] for field_path in all_places()}

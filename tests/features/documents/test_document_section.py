@@ -92,3 +92,8 @@ def test_values_without_quality_get_a_warning_where_a_map_reads_it(tmp_path: Pat
     assert [line for line in report.warnings if f"gateway.yaml:9:6: {expected}" in line], report.warnings
     report = check_config(tmp_path, VALUES.format(more="t: time, u: unit, q: quality", map=name))
     assert not [line for line in report.warnings if "quality" in line]
+
+
+def test_the_quality_warning_accepts_a_map_with_computed_fields(tmp_path: Path) -> None:
+    report = check_config(tmp_path, VALUES.format(more="t: time, u: unit", map="vital-signs-to-oru-r01"))
+    assert [line for line in report.warnings if "found fields without quality" in line], report.warnings
