@@ -15,9 +15,9 @@ FILE = "tests/simulation/test_simulated_cluster.py"
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("asked", "seeds"),
-    [([FILE], 6), (["--long", FILE], 60), ([f"{FILE}::test_members_agree_whatever_fails"], 60)],
+    [([FILE], 6), (["--long", FILE], 60), ([f"{FILE}::test_members_agree_despite_faults"], 60)],
 )
 def test_remaining_seeds_run_only_as_long_tests(asked: list[str], seeds: int) -> None:
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *asked]
     done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=ROOT)
-    assert done.stdout.count("::test_members_agree_whatever_fails[") == seeds, done.stdout
+    assert done.stdout.count("::test_members_agree_despite_faults[") == seeds, done.stdout
