@@ -142,7 +142,7 @@ def plant_by_mllp(port: int) -> None:
             (message(4, "ORU^R01", f"OBX|1|NM|K||{FAMILY}||||||{GIVEN}\r"), b"AA"),  # no map can translate it
             (message(2, "ORM^O01", f"NTE|{STREET}\r"), b"AA"),  # reuses a control ID
             (message(5, "ADT^A40", f"MRG|{NUMBER}^^^HIS\r"), b"AE"),  # merges a patient with itself
-            (message(6, "ORM^O01", character_set=FAMILY), b"AE"),
+            (message(6, "ORM^O01", character_set=FAMILY), b"AA"),  # unknown character set
             (message(7, ""), b"AR"),
             (message(10, f"{FAMILY}^{GIVEN}"), b"AA"),  # unknown message type
             (PID.encode(), b"AR"),
