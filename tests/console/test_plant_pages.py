@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable
 from typing import Any
@@ -144,3 +145,37 @@ def test_trend_of_several_tags_is_zoomed_and_panned(open_page: Callable[..., Any
     earlier = after(lambda: page.keyboard.press("ArrowLeft"))
     assert earlier == (pytest.approx(span, abs=2), pytest.approx(end - span / 4, abs=2))
     assert after(lambda: page.keyboard.press("End"))[1] is None
+
+
+def test_trend_does_not_hold_a_live_value_older_than_the_history(open_page: Callable[..., Any]) -> None:
+    """The history of three tags changes from 1 to 2, while their live values are still 1 or are 1 again."""
+    names, end = ["oven/count", "oven/temperature", "oven/sp"], 1_800_000_000_000
+    columns = [1] * 10 + [2] * 10
+    series = [{"name": name, "low": columns, "high": columns} for name in names]
+    history = {"from": end - 20_000, "to": end, "step": 1000, "series": series}
+    page = open_page("vera", "tags")
+    page.route(re.compile(r"/api/v1/history\?"), lambda route: route.fulfill(json=history))
+    page.add_init_script("WebSocket = class { static OPEN = 1; constructor() { window.stream = this; } };")
+    page.goto("trends?span=20000&" + "&".join(f"tag={name}" for name in names))
+    late, changed, stuck = (int(row.get_attribute("data-tag")) for row in page.locator("[data-tag]").all())
+
+    def send(second: int, **fields: list[int]) -> None:
+        message = json.dumps({"t": end + second * 1000, **fields})
+        page.evaluate("(data) => stream.onmessage({ data, target: { send() {} } })", message)
+
+    send(0, v=[late, 1, changed, 1, stuck, 1], s=[late, 20_000, changed, 100, stuck, 20_000])
+    page.evaluate("""async () => {
+      const { Trend } = await import(new URL("trend.js", document.querySelector("[src$='/trends.js']").src));
+      const legend = () => [...document.querySelectorAll("[data-tag]")];
+      const element = document.body.appendChild(document.createElement("div"));
+      window.chart = new Trend(element, { legend, span: 20000 });
+      await chart.load();
+    }""")
+    send(1)
+    send(2, v=[late, 2, changed, 2], s=[late, 12_000, changed, 100])
+    send(3)
+    send(4, v=[late, 1], s=[late, 100])
+    lows = page.evaluate("chart.data.series.map((line) => line.low.slice(20))")
+    assert lows[0] == [2, 2, 2, 2, 1], "the outdated value is replaced, but a later change to it is drawn"
+    assert lows[1] == [1, 1, 1, 2, 2], "a change that the history does not have yet is drawn"
+    assert lows[2] == [2, 2, 2, 2, 1], "a value is replaced for at most HOLD_MS"

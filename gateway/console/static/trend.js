@@ -36,6 +36,7 @@ export class Trend {
     this.plot = null;
     this.trail = []; // recent live samples, which can arrive before the history does
     this.reached = 0; // the time up to which `data` is filled
+    this.outdated = []; // per series, the live value that the history has already superseded, if any
     this.fault = ""; // why no history is shown
     element.style.minHeight = `${height}px`;
     if (!isFixed) this.#listen();
@@ -95,6 +96,7 @@ export class Trend {
       this.data = data;
       this.loaded = performance.now();
       this.reached = data.to;
+      this.outdated = findOutdated(data, this.trail.findLast((sample) => sample.at <= data.to));
       if (this.end === null) this.trail.forEach((now, index) => { if (index) this.#fill(this.trail[index - 1], now); });
       this.fault = data.series.some((line) => line.low?.length) ? "" : "No data in this time range.";
       this.#draw();
@@ -267,7 +269,8 @@ export class Trend {
   }
 
   #liveSample() {
-    return { at: gatewayNow(), numbers: this.legend().map((row) => numberOf(valueAt(row))) };
+    const values = this.legend().map((row) => valueAt(row));
+    return { at: gatewayNow(), numbers: values.map((value) => numberOf(value)), times: values.map((value) => value?.time) };
   }
 
   /** Extends the chart with live values. */
@@ -296,7 +299,11 @@ export class Trend {
     series.forEach((line, number) => {
       line.low ??= [];
       line.high ??= [];
-      const add = (index, value) => {
+      const outdated = this.outdated[number];
+      const add = (index, sample) => {
+        const isOutdated = outdated && sample.numbers[number] === outdated.value && sample.times[number] === outdated.time
+          && from + index * step < outdated.until;
+        const value = isOutdated ? outdated.replacement : sample.numbers[number];
         while (line.low.length <= index) {
           line.low.push(null);
           line.high.push(null);
@@ -305,8 +312,8 @@ export class Trend {
         line.low[index] = Math.min(line.low[index] ?? value, value);
         line.high[index] = Math.max(line.high[index] ?? value, value);
       };
-      if (isContinuous(before, now)) for (let index = first; index <= last; index += 1) add(index, before.numbers[number]);
-      add(last, now.numbers[number]);
+      if (isContinuous(before, now)) for (let index = first; index <= last; index += 1) add(index, before);
+      add(last, now);
     });
     this.reached = now.at;
   }
@@ -361,6 +368,22 @@ const firstMessage = () => new Promise((resolve) => {
 });
 
 const isContinuous = (before, now) => now.at >= before.at && now.at - before.at < HOLD_MS;
+
+/**
+ * Returns, for each series, the value of the live `sample` if the history already has a newer one, otherwise null.
+ *
+ * A value can be dated earlier than it arrives, like the mean of a window. Holding its predecessor after the end of the
+ * history would draw a false spike. The history is newer only if it changes after the live value's own timestamp;
+ * otherwise a live value that differs is a real change.
+ */
+function findOutdated({ from, to, step, series }, sample) {
+  return series.map(({ low = [], high = [] }, number) => {
+    const [value, time, replacement] = [sample?.numbers[number], sample?.times[number], low.at(-1)];
+    if (![value, time, replacement].every(Number.isFinite) || replacement !== high.at(-1)) return null;
+    const changed = low.findLastIndex((lowest, index) => lowest !== replacement || high[index] !== replacement);
+    return changed >= 0 && from + changed * step > time ? { value, time, replacement, until: to + HOLD_MS } : null;
+  });
+}
 
 /** Returns the value as a number if it is numeric and good, otherwise null. */
 function numberOf({ value = null, quality = 0 } = {}) {
