@@ -240,7 +240,7 @@ def test_client_requests_and_responses_are_batched_in_one_frame_each() -> None:
         receiver.reply(reply)
     (data,) = receiver.to_send(0)
     assert client.receive(data, 0) == [RepliesReceived(replies)]
-    with pytest.raises(RemoteProtocolError, match="found welcome, expected answers"):
+    with pytest.raises(RemoteProtocolError, match="found welcome, expected replies"):
         client.receive(encode_frame(Welcome()), 0)
 
 

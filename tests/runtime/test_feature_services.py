@@ -157,7 +157,7 @@ Counter.status = lambda self: object()
 Counter.health = lambda self: ServiceHealth(reasons=(3,))
 Counter.components = lambda self: ["counting"]
 Counter.metrics = lambda self: gauge("tally count", 1)
-Counter.summary = Counter.levels = Counter.each_second = Counter.commanded = Counter.backlog = fail
+Counter.summary = Counter.levels = Counter.each_second = Counter.on_command_result = Counter.backlog = fail
 Counter.takes_over = Counter.stop = topics = probes = fail
 """
 

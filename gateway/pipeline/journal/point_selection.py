@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from gateway.core.history import HistoryQuery
 from gateway.core.point import Layout, Point, TemplatePoints
 from gateway.pipeline.journal.codec import Layouts
-
-if TYPE_CHECKING:
-    from gateway.pipeline.journal.columnar.scan import Window
+from gateway.pipeline.journal.columnar.window import Window
 
 SelectedColumns: TypeAlias = tuple[tuple[int, Point], ...]
 """The requested columns of a layout with their points; empty if there are none."""

@@ -227,7 +227,7 @@ def test_command_with_an_unknown_outcome_is_not_retried(tmp_path: Path) -> None:
 def test_local_command_becomes_the_desired_value_and_is_not_written_twice(tmp_path: Path) -> None:
     async def main() -> None:
         rig = await SyncRig(compile_config(tmp_path)).start()
-        rig.service.commanded(SET_70, SET_70.result(Outcome.SENT))
+        rig.service.on_command_result(SET_70, SET_70.result(Outcome.SENT))
         await asyncio.sleep(0.5)  # the device has not been read again yet
         assert rig.published("desired") == {"sp": 70}
         rig.values["sp"] = 70
@@ -396,7 +396,7 @@ def test_local_command_is_not_written_again_after_a_restart(tmp_path: Path) -> N
     async def main() -> None:
         disk, site = FaultyFileSystem(), compile_config(tmp_path)
         rig = await SyncRig(site, disk).start()
-        rig.service.commanded(SET_70, SET_70.result(Outcome.SENT))
+        rig.service.on_command_result(SET_70, SET_70.result(Outcome.SENT))
         await rig.seconds(1)
         restarted = SyncRig(site, disk)
         restarted.values["sp"] = 60  # changed by an operator at the machine

@@ -18,7 +18,7 @@ from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File
 from gateway.disk.record import Damage, Position
 from gateway.disk.segment import Segment
-from gateway.pipeline.journal.boots import Boot, Boots
+from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.buckets import Track
 from gateway.pipeline.journal.columnar.file_format import SlabEntry, StoredGap
 from gateway.pipeline.journal.columnar.file_reader import ColumnarReader, DamagedRecordError
@@ -26,6 +26,7 @@ from gateway.pipeline.journal.columnar.overlaps import interleaved_names
 from gateway.pipeline.journal.columnar.runs import find_breaks
 from gateway.pipeline.journal.columnar.selection import SelectedSlab, SelectedSlabs, gap_of, select_slabs
 from gateway.pipeline.journal.columnar.slab import Slab
+from gateway.pipeline.journal.columnar.window import Window
 from gateway.pipeline.journal.parts import Part
 from gateway.pipeline.journal.point_selection import PointSelection, SelectedColumns
 from gateway.pipeline.journal.span_grid import Spans
@@ -69,18 +70,6 @@ class HourlyUse(msgspec.Struct, frozen=True):
         if track is None or track.held is None:
             return False
         return series.slab.times_ns(column, series.start, series.start + 1)[0] < track.held.time_ns
-
-
-class Window(msgspec.Struct, frozen=True):
-    """The requested samples of some chunks. It is cached for the next chunk or page."""
-
-    segment: str
-    chunks: range
-    without: frozenset[str]  # points that were left out
-    boots: tuple[Boot, ...]
-    positions: list[Position]
-    records: list[list[Sample]]  # the samples at each of the positions
-    gaps: list[StoredGap]
 
 
 class ColumnarScan:
