@@ -135,13 +135,12 @@ class Members:
         """
         first, *others = self.numbers
         output = (init or partial(self.cluster, first))("init", str(self.gateways[first].config_dir))
-        assert "is initialised" in output or "begins with" in output, (
-            output
-        )  # `init` may run an older release
+        # `init` may run an older release
+        assert "is initialised" in output or "begins with" in output, output
         for number in others:
             gateway = self.gateways[number]
             output = initialise_member(gateway.config_dir, gateway.state, is_joining=False)
-            assert "starts with" in output, output
+            assert "is initialised" in output, output
         for number in self.numbers:
             self.launch(number)
         for number in self.numbers:

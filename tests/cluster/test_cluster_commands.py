@@ -41,7 +41,7 @@ def test_values_of_all_sizes_and_restore_from_a_disk_snapshot(tmp_path: Path) ->
         config = str(members.gateways[1].config_dir)
         assert "already exists, nothing was changed" in members.cluster(1, "restore", str(snapshot), config)
         (members.gateways[1].state / "cluster").rename(tmp_path / "cluster.old")
-        assert "starts with" in members.cluster(1, "restore", str(snapshot), config)
+        assert "is initialised from" in members.cluster(1, "restore", str(snapshot), config)
         members.launch(1)
         members.leader()
         assert members.cluster(1, "get", "recipe/2").strip() == "4 & 2 = ü?"

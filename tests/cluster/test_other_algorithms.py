@@ -61,7 +61,7 @@ def test_store_migrates_to_another_algorithm_through_a_snapshot(tmp_path: Path) 
             gateway.kill()
             members.configure(1, algorithm=algorithm)
             (gateway.state / "cluster").rename(tmp_path / f"before-{algorithm}")
-            assert "starts with" in members.cluster(1, "restore", str(file), config)
+            assert "is initialised from" in members.cluster(1, "restore", str(file), config)
             members.launch(1)
             members.leader()
             assert members.cluster(1, "get", "recipe") == "42\n"
