@@ -26,7 +26,9 @@ def expired_until_ns(lanes: Iterable[IndexedSegments], query: HistoryQuery, now_
             continue
         # A timestamp from a clock that was ahead must not coarsen all current trends. No expired value can be
         # newer than the running time since it was recorded allows.
-        latest_ns = now_ns - (_sealed_ns(segments) - _sealed_ns(expired))
+        ends_ns = (run.last_ns for _, index in segments if index.has_values for run in index.runs)
+        newest_ns = max(now_ns, *ends_ns, 0)  # the clock may be behind now
+        latest_ns = newest_ns - (_sealed_ns(segments) - _sealed_ns(expired))
         for low_ns, high_ns in (index.bounds() for _, index in expired):
             ends.append(min(high_ns + 1, latest_ns))
             is_needed |= low_ns < query.to_ns and ends[-1] > query.from_ns

@@ -393,6 +393,8 @@ class Journal:
         self.set_history_limits(
             keep_ns=max(limits.keep_ns, limits.aggregates_keep_ns), max_bytes=limits.max_bytes
         )
+        assert self.retention is not None
+        self.retention.keeps_aggregates = bool(limits.aggregates_keep_ns)
         self.compactor = Compactor(
             self._each_lane,
             limits,

@@ -14,6 +14,8 @@ from gateway.pipeline.journal.segment_totals import DeliveredSegments
 
 _log = logging.getLogger("gateway.history")
 
+AGGREGATES_SHARE_MAX: Final = 0.5  # of `max`; beyond it the oldest aggregates are deleted
+OVERRUN_SHARE_MAX: Final = 0.25  # of `max`; how much the journal may grow while compaction makes space
 RESERVE_SEGMENTS: Final = 2  # history is deleted to keep disk space free for this many segments
 
 
@@ -107,6 +109,8 @@ class Retention:
         self._deleted = self._deleted_bytes = 0
         self._deleted_early = self._deleted_early_bytes = 0
         self._is_low_on_space = False
+        self.keeps_aggregates = False  # whether compaction makes space by reducing values to aggregates
+        self._tolerated_bytes: int | None = None  # limit of the current excess over `max_bytes`
 
     def attach(self, lanes: Sequence[RetainedLane]) -> None:
         """Start keeping history: these lanes now delete delivered segments only on request."""
@@ -135,7 +139,9 @@ class Retention:
                 self._delete(lane, segment)
         referenced_bytes = 0 if self._referenced_files is None else self._referenced_files.total_bytes()
         excess = sum(lane.size_bytes() for lane in self._lanes) + referenced_bytes - self._max_bytes
-        while excess > 0 and (oldest := self._oldest()) is not None:
+        if excess <= 0:
+            self._tolerated_bytes = None
+        while excess > 0 and (oldest := self._oldest()) is not None and not self._spares_aggregates(excess):
             excess -= self._size(oldest[1])
             self._delete(*oldest)
         self._free_disk_space()
@@ -191,6 +197,26 @@ class Retention:
                 break
             count = number
         return list(passed[:count])
+
+    def _spares_aggregates(self, excess: int) -> bool:
+        """Return whether to wait for compaction, instead of deleting aggregates that are within their share.
+
+        They are the oldest segments, and years of them may free less space than one segment of values.
+        """
+        delivered = [lane.delivered() for lane in self._lanes] if self.keeps_aggregates else []
+        aggregates = sum(segments.aggregates_bytes for segments in delivered)
+        if not 0 < aggregates < self._max_bytes * AGGREGATES_SHARE_MAX:
+            return False
+        if self._tolerated_bytes is None:
+            self._tolerated_bytes = excess + int(self._max_bytes * OVERRUN_SHARE_MAX)
+        has_values = aggregates < sum(segments.size_bytes for segments in delivered)
+        if not has_values:  # the excess is a backlog, which has its own limit and is compacted after delivery
+            self._tolerated_bytes = None
+            return True
+        if excess > self._tolerated_bytes > 0:
+            self._tolerated_bytes = 0
+            _log.warning("the history grows faster than it is compacted: deleting the oldest aggregates")
+        return excess <= self._tolerated_bytes
 
     def _free_disk_space(self) -> None:
         """Delete history early when disk space is low, so that recording can continue."""

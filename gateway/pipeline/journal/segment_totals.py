@@ -13,6 +13,7 @@ from gateway.disk.log import Log
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.history import segment_metadata
+from gateway.pipeline.journal.segment_index import Stage
 
 
 class DeliveredSegments:
@@ -25,6 +26,16 @@ class DeliveredSegments:
     def size_bytes(self) -> int:
         """The total size of the segments."""
         return sum(segment.size for segment in self.segments)
+
+    @cached_property
+    def aggregates_bytes(self) -> int:
+        """The total size of the segments that have only hourly aggregates."""
+        notes = ((segment, segment_metadata(segment)) for segment in self.segments)
+        return sum(
+            segment.size
+            for segment, note in notes
+            if note is not None and note.columnar is not None and note.columnar.stage is Stage.AGGREGATES
+        )
 
     @cached_property
     def first_time_ns(self) -> int | None:

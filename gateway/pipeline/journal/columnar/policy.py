@@ -16,7 +16,6 @@ MERGED_SOURCES_MAX: Final = 64
 MERGED_SPAN_NS: Final = 86_400 * NS_PER_S
 FILES_PER_LIMIT: Final = 16  # files are deleted whole, so one covers at most this share of `keep` and `max`
 FULL_SHARE: Final = 0.9  # from this share of `max` on, the oldest values give way to their aggregates
-AGGREGATES_SHARE_MAX: Final = 0.5  # of `max`; beyond it the oldest aggregates are deleted instead
 
 
 class HistoryLimits(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,7 +58,8 @@ def choose(
     is_due = is_short_of_space or oldest.age_ns > limits.keep_ns
     if oldest.stage is not None and limits.aggregates_keep_ns and is_due:
         return Choice((oldest,), Stage.AGGREGATES)
-    if merged := _mergeable(candidates, limits):
+    is_urgent = is_short_of_space and limits.aggregates_keep_ns  # merging frees little
+    if not is_urgent and (merged := _mergeable(candidates, limits)):
         return Choice(merged, Stage.MERGED)
     rows = next((candidate for candidate in usable if candidate.stage is None), None)
     return None if rows is None else Choice((rows,), Stage.TRANSPOSED)

@@ -24,7 +24,7 @@ from gateway.pipeline.journal.columnar import policy
 from gateway.pipeline.journal.columnar.policy import Candidate, Choice, HistoryLimits
 from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.jobs import Jobs
-from gateway.pipeline.journal.retention import RetentionStats
+from gateway.pipeline.journal.retention import AGGREGATES_SHARE_MAX, RetentionStats
 from gateway.pipeline.journal.segment_index import Stage
 from gateway.pipeline.journal.segment_totals import DeliveredSegments
 
@@ -194,7 +194,7 @@ class Compactor:
     def _is_short_of_space(self) -> bool:
         max_bytes = self.limits.max_bytes
         is_full = sum(lane.size_bytes() for lane in self._lanes) > max_bytes * policy.FULL_SHARE
-        return is_full and self._sizes[Stage.AGGREGATES] < max_bytes * policy.AGGREGATES_SHARE_MAX
+        return is_full and self._sizes[Stage.AGGREGATES] < max_bytes * AGGREGATES_SHARE_MAX
 
     def _start(self, lane: CompactedLane, choice: Choice) -> None:
         from gateway.pipeline.journal.columnar.compaction import CompactionTask  # most sites start sooner

@@ -199,6 +199,52 @@ def test_values_give_way_to_aggregates_when_the_journal_is_full():
     assert site.stages()[0] is Stage.AGGREGATES
 
 
+def over_its_limit():
+    """Return a site with aggregates and newer values, restarted with a limit that the values exceed."""
+    site = expired_site()
+    aggregates = site.journal.stats().history.aggregates_bytes
+    ramp(site, 40, [layout(f"d{number}") for number in range(2)])
+    site.limits = msgspec.structs.replace(
+        LONG, max_bytes=sum(part.size for part in site.journal.segments(N)) // 2
+    )
+    assert aggregates < site.limits.max_bytes // 4
+    site.restart()
+    return site
+
+
+def oldest_hour(site):
+    query = {"from_ns": START_NS, "to_ns": START_NS + HOUR_NS, "every_ns": HOUR_NS}
+    return [row.count for row in site.rows(**query, wanted=level, may_widen_spans=True) if row.count]
+
+
+def test_lowering_the_limit_reduces_values_and_keeps_the_aggregates():
+    site = over_its_limit()
+    site.journal.maintain()
+    assert oldest_hour(site) == [60]
+    site.compact(20)
+    assert site.stages().count(Stage.AGGREGATES) > 7
+
+
+def test_journal_stays_bounded_if_compaction_cannot_make_space(caplog):
+    site = over_its_limit()
+    site.journal.maintain()
+    ramp(site, 20)
+    site.journal.maintain()
+    assert sum(segment.size for segment in site.journal.segments(N)) <= site.limits.max_bytes
+    assert oldest_hour(site) == []
+    assert caplog.messages == [
+        "the history grows faster than it is compacted: deleting the oldest aggregates"
+    ]
+
+
+def test_aggregates_are_found_while_the_clock_is_behind():
+    site = expired_site()
+    ramp(site, 1)
+    query = {"from_ns": START_NS, "to_ns": START_NS + HOUR_NS, "every_ns": MINUTE_NS, "may_widen_spans": True}
+    rows = site.rows(**query, wanted=level, now=RunningEpoch(START_NS + 2 * HOUR_NS, 0))
+    assert [row.count for row in rows] == [60]
+
+
 def test_query_reads_only_its_own_tags(monkeypatch):
     reads, real = [], file_reader.ColumnarReader.read
     monkeypatch.setattr(
