@@ -89,3 +89,8 @@ class HeldBack(Generic[T]):
         if self.is_behind:
             self.is_behind = False
             _log.info("the journal has caught up", extra={"link": self._link})
+
+    # The names in version 0.2.0, which driver plug-ins may call.
+    look_later = schedule_storage_check
+    tell_behind = log_journal_lagging
+    tell_followed = log_journal_caught_up

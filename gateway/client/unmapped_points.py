@@ -50,3 +50,7 @@ class UnmappedPoints:
         for kind, addresses in self._new.items():
             self._logged.setdefault(kind, set()).update(addresses)
         self._new = {}
+
+    # The names in version 0.2.0, which driver plug-ins may call.
+    note = record
+    tell = log_new
