@@ -150,7 +150,7 @@ def test_pairing_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 @reaches("gateway.fleet.agent.web.StallLimits.silent_s")
 def test_download_below_the_minimum_rate_is_aborted() -> None:
     with serving(TRICKLE) as port:
-        client = WebClient(f"http://127.0.0.1:{port}", patience=StallLimits(silent_s=SHORT_S))
+        client = WebClient(f"http://127.0.0.1:{port}", stall_limits=StallLimits(silent_s=SHORT_S))
         with pytest.raises(SourceUnavailableError, match="little or no data received"):
             client.download("file", lambda *_: None, offset=0, bytes_max=10**9)
 
@@ -164,7 +164,7 @@ def test_download_does_not_time_out_on_local_delays(monkeypatch: pytest.MonkeyPa
         )
     with serving(FLOOD) as port:
         limits = StallLimits(silent_s=1000, bytes_per_s_min=1e9)
-        client = WebClient(f"http://127.0.0.1:{port}", bytes_per_s=1, patience=limits)
+        client = WebClient(f"http://127.0.0.1:{port}", bytes_per_s=1, stall_limits=limits)
         with pytest.raises(UpdateRejectedError, match="more than 50,000 bytes"):
             client.download("file", lambda *_: delays_s.append(2000), offset=0, bytes_max=50_000)
 

@@ -247,7 +247,7 @@ class _Devices:
                 timeout_ns=self._link.timeout_ns,
                 attempts=self._link.attempts,
                 demote=model.demote,
-                patience=_adaptive_timeout(self._link),
+                adaptive_timeout=_adaptive_timeout(self._link),
                 counter=_counter(spec),
                 line=self._line,
             )

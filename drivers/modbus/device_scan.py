@@ -75,20 +75,20 @@ class Device:
         timeout_ns: int,
         attempts: int,
         demote: Demote | None = None,
-        patience: AdaptiveTimeout | None = None,
+        adaptive_timeout: AdaptiveTimeout | None = None,
         counter: WatchdogCounter | None = None,
         line: SharedLinkState | None = None,
     ) -> None:
         """Initialise the device.
 
         `attempts` is the maximum number of requests per block and scan if the device is busy or unresponsive.
-        `patience` is an adaptive timeout; without it, `timeout_ns` is always used. `line` is shared by all
+        Without `adaptive_timeout`, `timeout_ns` is always used. `line` is shared by all
         devices of the link.
         """
         self.name: Final = name
         self.health: Final = DeviceHealth(name, demote=demote, line=line, silence_ns=timeout_ns)
         self.unit: Final = unit
-        self.adaptive_timeout: Final = patience
+        self.adaptive_timeout: Final = adaptive_timeout
         self.counter: Final = counter
         self._timeout_ns: Final = timeout_ns
         self.attempts: Final = attempts

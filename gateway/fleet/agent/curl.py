@@ -37,7 +37,7 @@ class CurlClient:
         *,
         authority: Path | None,
         proxy: ProxySettings | None,
-        patience: StallLimits = StallLimits(),  # noqa: B008 - immutable
+        stall_limits: StallLimits = StallLimits(),  # noqa: B008 - immutable
     ) -> None:
         """Create the client.
 
@@ -48,7 +48,7 @@ class CurlClient:
         self.received_bytes = 0
         self._authority: Final = authority
         self._proxy: Final = proxy
-        self._stall_limits: Final = patience
+        self._stall_limits: Final = stall_limits
         self._handle: pycurl.Curl | None = None
 
     def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> Reply:

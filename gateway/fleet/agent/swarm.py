@@ -98,13 +98,13 @@ class Swarm:
         self,
         own_url: str,
         neighbours: Iterable[str],
-        patience: SwarmTimeouts = SwarmTimeouts(),  # noqa: B008 - immutable
+        timeouts: SwarmTimeouts = SwarmTimeouts(),  # noqa: B008 - immutable
     ) -> None:
         """Create the client. `own_url` and `neighbours` are URLs in the form of `shares_at`."""
         self._own: Final = own_url
-        self._timeouts: Final = patience
+        self._timeouts: Final = timeouts
         self._clients: Final = {
-            url: WebClient(url, patience=patience.transfer) for url in {own_url, *neighbours}
+            url: WebClient(url, stall_limits=timeouts.transfer) for url in {own_url, *neighbours}
         }
         self.received_bytes = 0
 

@@ -118,7 +118,7 @@ class WebClient:
         context: ssl.SSLContext | None = None,
         proxy: ProxySettings | None = None,
         bytes_per_s: int = 0,
-        patience: StallLimits = StallLimits(),  # noqa: B008 - immutable
+        stall_limits: StallLimits = StallLimits(),  # noqa: B008 - immutable
     ) -> None:
         """Create the client. Request paths are relative to `url`, and `context` is needed for HTTPS."""
         self.url = url.rstrip("/")
@@ -127,7 +127,7 @@ class WebClient:
         self._context: Final = context
         self._proxy: Final = proxy
         self._throttle: Final = Throttle(bytes_per_s)
-        self._stall_limits: Final = patience
+        self._stall_limits: Final = stall_limits
         self._connection: BoundedHttp | None = None
         # resuming the session saves 2 kB of certificates per connection
         self._session: ssl.SSLSession | None = None

@@ -638,16 +638,12 @@ class Lane:
         self._is_save_due = True
         self._enforce()
 
-    def delivered_segments(self) -> tuple[Segment, ...]:
-        """Return the segments that no cursor needs any more, oldest first, excluding the active one."""
-        return self.delivered().segments
-
     def delivered(self) -> DeliveredSegments:
-        """Return `delivered_segments` with their totals, as the same object until they change."""
+        """Return the sealed segments that no cursor needs, as the same object until they change."""
         return self._totals.delivered(self._low(), self.thinning.sources + self.pinned)
 
     def delete_delivered(self, count: int) -> None:
-        """Delete the oldest `count` segments of those that `delivered_segments` returns."""
+        """Delete the oldest `count` segments of those that `delivered` returns."""
         for _ in range(count):
             oldest, following = self.log.segments()[:2]
             self.segment_indexes.drop(oldest)

@@ -140,10 +140,10 @@ async def network_server(kind: str, **options: Any) -> AsyncIterator[int]:
 
 @asynccontextmanager
 async def driving(
-    link: str, *, patience: str = "1s", tags: str = TAGS
+    link: str, *, response_timeout: str = "1s", tags: str = TAGS
 ) -> AsyncIterator[tuple[ModbusDriver, Last]]:
     site = (
-        f"links: {{plc: {{driver: modbus, timeout: {patience},"
+        f"links: {{plc: {{driver: modbus, timeout: {response_timeout},"
         f" reconnect: {{min: 10ms, max: 50ms}}, {link}}}}}\n"
         f"scan: {{normal: 20ms}}\ndevices:\n  d:\n    link: plc\n    unit: {UNIT}\n    max_hole: 0\n"
         f"    tags:{tags}"
@@ -246,7 +246,7 @@ def test_unresponsive_slave_is_lost_while_the_link_stays_up(cable: Cable) -> Non
     link = f"transport: rtu, port: {cable.ours}, serial: 115200-8N1"
 
     async def main() -> None:
-        async with driving(link, patience="50ms") as (driver, last):
+        async with driving(link, response_timeout="50ms") as (driver, last):
             async with serial_slave(cable.theirs, "rtu"):
                 await last.until(lambda: last.points == TRUTH)
             await last.until(lambda: last.points["d/first"] == (None, "bad/comm-lost"))

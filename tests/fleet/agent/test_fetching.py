@@ -158,7 +158,7 @@ def test_altered_oversized_or_missing_piece_never_enters_the_inbox(
 @pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.1 200 OK\r\nX: "])
 def test_too_slow_download_times_out(server: WebServer, head: bytes) -> None:
     server.fault = endless(head, b"x", 0.02)
-    client = WebClient(server.url, patience=StallLimits(silent_s=0.2, bytes_per_s_min=1000))
+    client = WebClient(server.url, stall_limits=StallLimits(silent_s=0.2, bytes_per_s_min=1000))
     with pytest.raises(SourceUnavailableError, match="little or no data"):
         client.download("any", lambda *_: None, offset=0, bytes_max=10**6)
 

@@ -68,7 +68,7 @@ def test_cached_totals_equal_a_full_pass(seed: int) -> None:
         journal.maintain()
 
     def pin() -> None:
-        lane.pinned = () if lane.pinned else lane.delivered_segments()[-1:]
+        lane.pinned = () if lane.pinned else lane.delivered().segments[-1:]
 
     steps = (
         lambda: [bench.append() for _ in range(12)],
@@ -88,7 +88,7 @@ def test_cached_totals_equal_a_full_pass(seed: int) -> None:
         )
         history = journal.stats().history
         assert history is not None
-        assert lane.delivered_segments() == delivered
+        assert lane.delivered().segments == delivered
         assert lane.size_bytes() == sum(segment.size for segment in segments)
         assert history.kept_bytes == sum(segment.size for segment in delivered)
     assert lane.deleted_segments

@@ -5,7 +5,6 @@ A thread would compete with the event loop for the interpreter, and would not re
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 import subprocess
@@ -36,7 +35,7 @@ def compact_in_child(task: CompactionTask, is_cancelled: Callable[[], bool]) -> 
     """Like `compact` on the real file system. Blocks until the child has ended."""
     from gateway.aio.children import python_command  # the child needs no asyncio
 
-    command = python_command("-m", __name__, str(os.getpid()))
+    command = python_command("-m", __name__, str(os.getpid()), niceness=_NICENESS)
     with subprocess.Popen(  # noqa: S603 - this interpreter
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as child:
@@ -69,8 +68,6 @@ def main() -> None:
     """Run the job on standard input. The argument is the ID of the process whose end cancels it."""
     parent = int(sys.argv[1])
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    with contextlib.suppress(PermissionError):  # a custom unit may filter the system call; then it only slows
-        os.setpriority(os.PRIO_PROCESS, 0, _NICENESS)
     task = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=CompactionTask)
     try:
         outcome = _Outcome(compact(RealFileSystem(), task, lambda: os.getppid() != parent))

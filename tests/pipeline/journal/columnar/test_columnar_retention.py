@@ -1,4 +1,4 @@
-"""What is kept for how long, and what a query reads."""
+"""Retention of values and aggregates, and the amount of data that a query reads."""
 
 from __future__ import annotations
 
