@@ -1,0 +1,94 @@
+"""The interface through which the edits of a route change a document, whatever its type.
+
+All methods raise `ValueError` with a message for users. It names field paths, never a field's value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
+
+PathUse: TypeAlias = Literal["read", "write", "remove", "each"]
+EditPath: TypeAlias = Any
+"""A field path, compiled by `EditableKind.edit_path`."""
+Scope: TypeAlias = Any
+"""One result of `Draft.scopes`, or None for the whole document."""
+
+
+class Content(NamedTuple):
+    """The bytes of a document, which may be too large for memory."""
+
+    size_bytes: int
+    chunks: Callable[[], Iterator[bytes]]  # starts again on each call; may block and raise `StorageError`
+    data: bytes | None = None  # all bytes, if they are in memory
+
+    @classmethod
+    def of(cls, data: bytes) -> Content:
+        """Return the content of a document that is in memory."""
+        return cls(len(data), lambda: iter((data,)), data)
+
+
+class Draft(Protocol):
+    """A document that is being edited. Bytes outside the named fields never change.
+
+    Each call sees the result of the earlier ones. After an error, the draft is discarded.
+    """
+
+    def scopes(self, path: EditPath) -> Sequence[Scope]:
+        """Return the segments, repetitions or items at a path, for a step that applies to each of them.
+
+        A scope stays valid when another one is changed or removed.
+        """
+        ...
+
+    def texts(self, path: EditPath, scope: Scope) -> Sequence[str]:
+        """Return the unescaped values at a path: none if it is absent or empty, several for a wildcard."""
+        ...
+
+    def set(self, path: EditPath, text: str, scope: Scope) -> None:
+        """Set a field to a text, which is escaped for the format. A missing field is created."""
+        ...
+
+    def copy(self, target: EditPath, source: EditPath, scope: Scope) -> None:
+        """Copy a field with its components and repetitions."""
+        ...
+
+    def remove(self, path: EditPath, scope: Scope) -> None:
+        """Remove everything at a path. It is not an error if there is nothing."""
+        ...
+
+    def transform(self, path: EditPath, function: Callable[[str], str], scope: Scope) -> None:
+        """Replace each of `texts` by the function's result. An unchanged value keeps its bytes."""
+        ...
+
+    def recode(self, character_set: str) -> None:
+        """Convert all text to another character set, and declare it in the document."""
+        ...
+
+    def finish(self) -> Content:
+        """Return the edited document. Every error is raised here at the latest, not while it is read."""
+        ...
+
+
+@runtime_checkable
+class EditableKind(Protocol):
+    """A `DocumentKind` whose documents can be edited."""
+
+    def edit_path(self, path: str, use: PathUse, *, each: str = "") -> EditPath:
+        """Compile a path of a step. `each` is the path over which the step iterates, if any.
+
+        A path that starts with a dot is relative to the scope, and a single dot is the scope itself.
+        """
+        ...
+
+    def check_text(self, path: EditPath, text: str) -> None:
+        """Check that a text from the configuration can be a value of this field, as far as that is known."""
+        ...
+
+    def check_character_set(self, name: str) -> None:
+        """Check that `Draft.recode` supports this character set."""
+        ...
+
+    def draft(self, content: Content) -> Draft:
+        """Start to edit a document. May block."""
+        ...
