@@ -19,6 +19,7 @@ from gateway.config.networks import Network, read_network
 from gateway.config.scalars import choice, format_value
 from gateway.config.tls_keys import TlsKeys
 from gateway.config.values import Duration, Host, HostPort, fault
+from gateway.core.document_envelope import CALLED_AE, CALLING_AE, SENDER_ADDRESS
 from gateway.core.errors import Problem
 
 PORT: Final = 11112  # registered with IANA; port 104 requires root
@@ -126,6 +127,9 @@ class DicomSource(TlsKeys, SourceModel):
         alias="timeout",
         description="Idle timeout: an association is closed after this time without data.",
     )
+
+    def envelope(self) -> dict[str, str | None]:
+        return {SENDER_ADDRESS: None, CALLING_AE: None, CALLED_AE: self.title}
 
     def place(self) -> str | None:
         return f"dicom {self.listen}" if self.listen.port else None

@@ -111,7 +111,8 @@ class FetchDestination:
         """Pass a fetched object to the DICOM source that accepts the gateway's calling AE title."""
         for receiver in RECEIVERS:
             if receiver.title in {None, self._model.calling}:
-                return {"status": await receiver.store_file(Path(message["path"]), by=message["by"])}
+                path, by, envelope = Path(message["path"]), message["by"], message["envelope"]
+                return {"status": await receiver.store_file(path, by=by, envelope=envelope)}
         return {"status": OUT_OF_RESOURCES}
 
 

@@ -7,7 +7,7 @@ import itertools
 import json
 import logging
 import socket
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
@@ -42,7 +42,7 @@ class Receiver(Protocol):
         """The source's called AE title, or None if it accepts any."""
         ...
 
-    async def store_file(self, path: Path, *, by: str) -> int:
+    async def store_file(self, path: Path, *, by: str, envelope: Mapping[str, str]) -> int:
         """Store a file and return the DICOM status for its sender."""
         ...
 

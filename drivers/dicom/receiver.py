@@ -43,6 +43,7 @@ from gateway.config.document_models import SourceModel
 from gateway.config.networks import Network
 from gateway.core.client_log import ClientLog
 from gateway.core.components import Component, ListenerLoad
+from gateway.core.document_envelope import NO_ENVELOPE
 from gateway.core.document_transport import DocumentArchive, DocumentIntake
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.peer_log import PeerLog
@@ -335,14 +336,20 @@ class DicomReceiver:
             return await self._fetch(message, intake)
         if message["ask"] == "step" and not STEP_LISTENERS:
             return {"status": SUCCESS}
-        return {"status": await self.store_file(Path(message["path"]), by=message["by"])}
+        return {
+            "status": await self.store_file(
+                Path(message["path"]), by=message["by"], envelope=message["envelope"]
+            )
+        }
 
-    async def store_file(self, path: Path, *, by: str) -> int:
+    async def store_file(self, path: Path, *, by: str, envelope: Mapping[str, str] = NO_ENVELOPE) -> int:
         """Store a received file and return the DICOM status for its sender."""
         if self._intake is None:
             return OUT_OF_RESOURCES
         try:
-            await self._intake.accept(_chunks(path), sender=by, is_repetition_possible=True)
+            await self._intake.accept(
+                _chunks(path), sender=by, is_repetition_possible=True, envelope=envelope
+            )
         except ValueError as error:
             _log.warning("DICOM object rejected", extra={"from": by, "reason": str(error)})
             return DOES_NOT_MATCH_CLASS

@@ -53,6 +53,9 @@ class FolderSource(SourceModel):
     def place(self) -> str:
         return os.path.realpath(self.path)
 
+    def envelope(self) -> dict[str, str | None]:
+        return {}
+
 
 class FolderDestination(DestinationModel):
     """A destination that writes documents as files in a folder."""

@@ -16,6 +16,7 @@ from gateway.config.patients import PatientsSection
 from gateway.config.proxy import HttpProxy
 from gateway.config.scalars import format_value
 from gateway.config.values import Size, fault
+from gateway.core.document_envelope import SENDER_ADDRESS
 
 ANY_FILE: Final = "file"
 """Document type for opaque files, whose content is not parsed."""
@@ -88,6 +89,10 @@ class SourceModel(RouteEndpoint):
         "without a zone, with a warning.",
     )
 
+    def envelope(self) -> Mapping[str, str | None]:
+        """Return the envelope paths that this source can fill, each with its value if that is fixed."""
+        return {SENDER_ADDRESS: None}
+
 
 class DestinationModel(RouteEndpoint):
     """Settings common to the document destinations of all drivers."""
@@ -147,7 +152,8 @@ class DocumentRoute(Model):
     where: dict[str, Texts] = Field(
         default_factory=dict,
         description="Values that the document must have at these field paths: `{MSH-9.1: [ADT, ORM], MSH-4: "
-        "LAB*}`. `*` matches any text, and a leading `!` negates.",
+        "LAB*}`. `*` matches any text, and a leading `!` negates. The paths `$sender_address` (addresses "
+        "or ranges), `$calling_ae` and `$called_ae` refer to the connection.",
     )
     map: str | None = Field(
         None,

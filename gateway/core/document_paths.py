@@ -10,6 +10,7 @@ from typing import Any, Final, Protocol, TypeAlias, runtime_checkable
 import msgspec
 
 from gateway.core.document import Absent, DocumentKind, Leaf, NodeKind
+from gateway.core.document_envelope import SENDER_ADDRESS, AddressFilter
 from gateway.core.pattern import Where
 
 WILDCARD: Final = "[*]"
@@ -56,13 +57,21 @@ class DocumentFilter:
     """
 
     def __init__(self, wanted: Mapping[str, Sequence[str]]) -> None:
-        self._plain: Final = Where(condition for condition in wanted.items() if WILDCARD not in condition[0])
+        """Raise `ValueError` if a pattern for `SENDER_ADDRESS` is not an address or a range."""
+        self._address: Final = AddressFilter(wanted[SENDER_ADDRESS]) if SENDER_ADDRESS in wanted else None
+        self._plain: Final = Where(
+            (path, patterns)
+            for path, patterns in wanted.items()
+            if WILDCARD not in path and path != SENDER_ADDRESS
+        )
         self._wildcards: Final = {
             condition[0]: Where([condition]) for condition in wanted.items() if WILDCARD in condition[0]
         }
 
     def matches(self, fields: Mapping[str, str]) -> bool:
         """Return whether a document with these fields, as `compile_field_path` reads them, is selected."""
+        if self._address is not None and not self._address.matches(fields.get(SENDER_ADDRESS)):
+            return False
         for path, condition in self._wildcards.items():
             texts = _decode(fields[path]) if path in fields else [None]
             if not any(condition.matches({} if text is None else {path: text}) for text in texts):

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias, runtime_check
 import msgspec
 
 from gateway.core.document import Document, DocumentKind
+from gateway.core.document_envelope import NO_ENVELOPE
 from gateway.core.errors import LinkError, StorageError
 
 if TYPE_CHECKING:  # needed only for annotations
@@ -54,11 +55,13 @@ class DocumentIntake(Protocol):
         is_repetition_possible: bool = False,
         may_be_several: bool = False,
         label: str = "",
+        envelope: Mapping[str, str] = NO_ENVELOPE,
     ) -> None:
         """Store a document, or with `may_be_several` all documents in these bytes.
 
         They are on disk when this returns; only then acknowledge them or delete the file. An iterable
-        `chunks` may block and is read in a thread. `sender` is the sender's address, for the audit log.
+        `chunks` may block and is read in a thread. `sender` is the sender's IP address, or `NAME at ADDRESS`,
+        for the audit log and for routes. `envelope` holds the AE titles: see `document_envelope`.
         `is_repetition_possible` means that the sender may resend after a lost acknowledgement. `label` is the
         `DocumentKind.title`, if the source already knows it.
 

@@ -14,6 +14,7 @@ from drivers.dicom.child.channel import Channel, Message
 from drivers.dicom.child.fetching import Archive, FetchError, fetch, find_studies
 from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.wire.terms import OUT_OF_RESOURCES
+from gateway.core.document_envelope import CALLED_AE, CALLING_AE, sender_envelope
 
 SAME_PATIENT: Final = ("IssuerOfPatientID", "PatientBirthDate")
 """Attributes left out of the query because many archives lack them.
@@ -80,8 +81,15 @@ class FetchRequests:
             return OUT_OF_RESOURCES
         acceptor = event.assoc.acceptor
         by = f"{acceptor.ae_title} at {acceptor.address}, on request"
+        envelope = {  # as if the archive had called the gateway, which it does for C-MOVE
+            **sender_envelope(acceptor.address),
+            CALLING_AE: acceptor.ae_title.strip(),
+            CALLED_AE: event.assoc.requestor.ae_title.strip(),
+        }
         try:
-            response = self._channel.request({"ask": "store", "path": str(path), "by": by})
+            response = self._channel.request(
+                {"ask": "store", "path": str(path), "by": by, "envelope": envelope}
+            )
         except OSError:
             return OUT_OF_RESOURCES
         finally:

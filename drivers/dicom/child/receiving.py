@@ -36,6 +36,7 @@ from drivers.dicom.wire.terms import (
 )
 from drivers.dicom.worklist.store import Worklist
 from gateway.aio.tls import server_context
+from gateway.core.document_envelope import CALLED_AE, CALLING_AE
 
 HEAD_BYTES: Final = 64 << 10  # the SOP class and instance UIDs are near the start
 SOP_CLASS, SOP_INSTANCE = 0x0008_0016, 0x0008_0018
@@ -140,9 +141,12 @@ class Receiving:
 
     def _submit(self, operation: str, path: Path, event: evt.Event) -> int:
         """Pass a file to the gateway for storage and return the resulting status."""
+        caller, request = caller_of(event), event.assoc.requestor.primitive
+        assert request is not None
+        envelope = {CALLING_AE: caller.title.strip(), CALLED_AE: request.called_ae_title.strip()}
         try:
             response = self._channel.request(
-                {"ask": operation, "path": str(path), "by": str(caller_of(event))}
+                {"ask": operation, "path": str(path), "by": str(caller), "envelope": envelope}
             )
         except OSError:
             return OUT_OF_RESOURCES

@@ -37,10 +37,12 @@ from gateway.config.site import UplinkSpec
 from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, to_python
 from gateway.config.values import NAME_EXPECTED, Duration, Size, is_name
 from gateway.config.values import fault as value_fault
+from gateway.core.document_envelope import ENVELOPE_PATHS
 from gateway.core.document_paths import compile_field_path
 from gateway.core.errors import split_found_expected
 from gateway.core.orders import OrderKind
 from gateway.core.patients import AdmissionKind
+from gateway.features.documents.envelope_checks import envelope_errors
 from gateway.features.documents.quality_warnings import warn_of_missing_quality
 
 _ADDRESS: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S+", re.ASCII)
@@ -442,6 +444,14 @@ def _where_errors(
     types = [type_ for type_ in _types_of(route, sources) if type_ in known_types]
     for path in route.where:
         position = locate(node, (*route_path, "where", path), node.place)
+        if path in ENVELOPE_PATHS:
+            feeding = [
+                source
+                for name, source in sources.items()
+                if name in (route.sources or sources) and source.model.type in types
+            ]
+            yield from ((position, *error) for error in envelope_errors(path, route.where[path], feeding))
+            continue
         for type_ in types:
             if type_ == ANY_FILE:
                 named = format_choices([type_name for type_name in known_types if type_name != ANY_FILE])

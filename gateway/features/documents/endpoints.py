@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 from gateway.aio.detached_worker import DetachedWorker
 from gateway.config.document_models import PATIENTS, UPLINK, DestinationModel, EndpointSpec, SourceModel
 from gateway.core.document import Document
+from gateway.core.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.document_transport import (
     ArchivedDocument,
     DocumentDestination,
@@ -101,10 +102,13 @@ class RunningSource:
         may_be_several: bool = False,
         label: str = "",
         not_to: Collection[str] = (),
+        envelope: Mapping[str, str] = NO_ENVELOPE,
     ) -> None:
         """Implement `DocumentIntake.accept`. The document is not routed to the destinations in `not_to`."""
         document = await self._service.receive(self.spec.model.type, chunks, thread=self._thread)
-        origin = Origin(self.spec.name, sender, file_name, ALWAYS_NS if is_repetition_possible else 0, not_to)
+        envelope = {**sender_envelope(sender), **envelope}
+        within_ns = ALWAYS_NS if is_repetition_possible else 0
+        origin = Origin(self.spec.name, sender, file_name, within_ns, not_to, envelope)
         try:
             with isolated(ValueError, StorageError, OSError):
                 if may_be_several and await self._files.accept(document, self._reader().kind, origin):
@@ -112,7 +116,7 @@ class RunningSource:
                 title, fields, unfit = (
                     (sanitise_label(label), NO_FIELDS, NO_MAPS)
                     if not may_be_several and self._can_skip_parsing(label)
-                    else await self._inspect(document)
+                    else await self._inspect(document, envelope)
                 )
                 await self._service.accept(
                     document, fields=fields, label=title, unfit=unfit, **origin._asdict()
@@ -213,13 +217,17 @@ class RunningSource:
         """
         return bool(label) and not self._translations and not self._reader().paths
 
-    async def _inspect(self, document: Document) -> tuple[str, Mapping[str, str], frozenset[str]]:
+    async def _inspect(
+        self, document: Document, envelope: Mapping[str, str]
+    ) -> tuple[str, Mapping[str, str], frozenset[str]]:
         is_long = document.size_bytes > INLINE_BYTES_MAX
         if is_long or document.data is None:
-            return await self._thread.run(partial(self._inspect_blocking, document))
-        return self._inspect_blocking(document)
+            return await self._thread.run(partial(self._inspect_blocking, document, envelope))
+        return self._inspect_blocking(document, envelope)
 
-    def _inspect_blocking(self, document: Document) -> tuple[str, Mapping[str, str], frozenset[str]]:
+    def _inspect_blocking(
+        self, document: Document, envelope: Mapping[str, str] = NO_ENVELOPE
+    ) -> tuple[str, Mapping[str, str], frozenset[str]]:
         """Return a document's label, the fields that routes need, and the names of the maps that do not apply
         to it.
         """
@@ -227,7 +235,9 @@ class RunningSource:
         label, fields = self._reader().read(document, load)
         unfit = self._translations.unfit(document, load)
         if document.size_bytes > SIZE_CHECK_BYTES and self._translations:
-            routed = self._service.preview_routing(document.type, fields, source=self.spec.name, unfit=unfit)
+            routed = self._service.preview_routing(
+                document.type, {**fields, **envelope}, source=self.spec.name, unfit=unfit
+            )
             self._translations.check_size(
                 document, load, [name for translation in routed.values() for name in translation.maps]
             )

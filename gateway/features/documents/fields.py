@@ -14,6 +14,7 @@ from gateway.core.document import (
     DocumentKind,
     HeadedKind,
 )
+from gateway.core.document_envelope import ENVELOPE_PATHS
 from gateway.core.document_paths import compile_field_path
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
@@ -25,8 +26,11 @@ class FieldReader:
     """Reads the label and selected fields from documents of one type."""
 
     def __init__(self, kind: DocumentKind | None, paths: Iterable[str]) -> None:
-        """`kind` is None for a type that cannot be parsed. Raises `ValueError` for an invalid field path."""
-        self.paths: Final = tuple(paths)
+        """`kind` is None for a type that cannot be parsed. Raises `ValueError` for an invalid field path.
+
+        Envelope paths are skipped, because their values are not in the content.
+        """
+        self.paths: Final = tuple(path for path in paths if path not in ENVELOPE_PATHS)
         self.kind: Final = kind
         self._head_bytes: Final = _head_bytes(kind)
         self._selects: Final = (

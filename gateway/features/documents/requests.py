@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.document import DOCUMENT_BYTES_MAX, Document, DocumentKind, HeadedKind
+from gateway.core.document_envelope import ENVELOPE_PATHS, envelope_of
 from gateway.core.document_paths import compile_field_path
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.record import Position
@@ -181,23 +182,26 @@ class DocumentRequests:
         """
         kinds = [self._types[type_] for type_ in sorted(self._in_use()) if type_ in self._types]
         for field_path in query.where:
+            if field_path in ENVELOPE_PATHS:
+                continue
             if not kinds:
                 raise ValueError(f"found {field_path!r}, but no source specifies the `type` of its documents")
             if all(_reader(kind, [field_path]) is None for kind in kinds):
                 compile_field_path(kinds[0], field_path)  # raises an error that describes the expected syntax
 
     def _read_fields(self, stored: StoredDocument, field_paths: frozenset[str]) -> Mapping[str, str]:
-        """Return a document's texts at the given field paths. Blocks."""
+        """Return a document's texts at the given field paths, and its envelope. Blocks."""
+        field_paths = field_paths.difference(ENVELOPE_PATHS)
         if field_paths <= stored.fields.keys():
             return stored.fields
-        document = stored.document
+        document, envelope = stored.document, envelope_of(stored.fields)
         reader = self._reader_of(document.type, field_paths)
         if reader is None:
-            return {}
+            return envelope
         try:
-            return reader.read(document, functools.partial(self._load, stored))[1]
+            return {**reader.read(document, functools.partial(self._load, stored))[1], **envelope}
         except (ValueError, StorageError):  # an unreadable document has no such fields
-            return {}
+            return envelope
 
     def _make_reader(self, type_: str, field_paths: frozenset[str]) -> FieldReader | None:
         return _reader(self._types.get(type_), field_paths)

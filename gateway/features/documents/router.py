@@ -15,6 +15,7 @@ from gateway.aio.threads import Worker
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.document import Document
+from gateway.core.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.errors import InvariantError, StorageError
 from gateway.disk.database import storage_errors
 from gateway.disk.filesystem import RealFileSystem
@@ -209,11 +210,13 @@ class DocumentService:
         repeated_within_ns: int = 0,
         unfit: Collection[str] = (),
         not_to: Collection[str] = (),
+        envelope: Mapping[str, str] = NO_ENVELOPE,
     ) -> tuple[str, ...]:
         """Store a document for all destinations whose routes match, and return their names once it is on
         disk.
 
-        `sender` identifies the peer, for the audit log. `unfit` lists maps that do not apply to the document.
+        `sender` and `envelope` are as in `DocumentIntake.accept`, and are stored with `fields`.
+        `unfit` lists maps that do not apply to the document.
         `not_to` lists destinations to exclude. Raises the same errors as `DocumentStore.put`, in which case
         nothing was accepted.
         """
@@ -233,6 +236,7 @@ class DocumentService:
             repeated_within_ns=repeated_within_ns,
             unfit=unfit,
             not_to=not_to,
+            envelope=envelope,
             then=lambda error: None if done.done() else done.set_result(error),
         )
         if error := await done:
@@ -252,12 +256,14 @@ class DocumentService:
         repeated_within_ns: int = 0,
         unfit: Collection[str] = (),
         not_to: Collection[str] = (),
+        envelope: Mapping[str, str] = NO_ENVELOPE,
     ) -> tuple[str, ...]:
         """Store a document like `accept`, without waiting.
 
         `then` is called with None once it is on disk, or with the error.
         """
         store, _ = self.require_open()
+        fields = {**fields, **sender_envelope(sender), **envelope}
         translations = self._routes.destinations(document.type, fields, source=source, unfit=unfit)
         if not_to:
             translations = {

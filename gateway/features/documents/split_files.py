@@ -37,6 +37,7 @@ class Origin(NamedTuple):
     file_name: str
     repeated_within_ns: int
     not_to: Collection[str]
+    envelope: Mapping[str, str]
 
 
 class _Part(NamedTuple):
