@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 NICE: Final = 10
 TEXT_MAX: Final = 2000  # characters per value
 NESTED_MAX: Final = 8
-_BYTES: Final = frozenset({"OB", "OD", "OF", "OL", "OV", "OW", "UN"})
+BINARY_VRS: Final = frozenset({"OB", "OD", "OF", "OL", "OV", "OW", "UN"})
 
 
 def parts(data: bytes) -> tuple[ShownPart, ...]:
@@ -47,16 +47,16 @@ def _fields(data_set: Dataset, prefix: str, depth: int = 0) -> Iterator[ShownFie
             if depth < NESTED_MAX:
                 for number, item in enumerate(element.value, 1):
                     yield from _fields(item, f"{path}[{number}].", depth + 1)
-        elif element.VR in _BYTES:
+        elif element.VR in BINARY_VRS:
             yield ShownField(path, f"{len(element.value or b'')} bytes", name)
         else:
-            yield ShownField(path, _text(element.value), name)
+            yield ShownField(path, truncate(value_text(element.value), TEXT_MAX), name)
 
 
-def _text(value: Any) -> str:
+def value_text(value: Any) -> str:
+    """Return the values of an attribute, separated by backslashes."""
     items = value if isinstance(value, list | tuple) or hasattr(value, "append") else [value]
-    text = "\\".join("" if item is None else str(item) for item in items)
-    return truncate(text, TEXT_MAX)
+    return "\\".join("" if item is None else str(item) for item in items)
 
 
 if __name__ == "__main__":
