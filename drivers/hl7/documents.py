@@ -9,9 +9,13 @@ from typing import Any, Final, NamedTuple
 
 from drivers.hl7 import body
 from drivers.hl7.admissions import AdmissionReader
+from drivers.hl7.editing import paths as edit_paths
+from drivers.hl7.editing.coding import target_coding
+from drivers.hl7.editing.draft import Hl7Draft
 from drivers.hl7.groups import SegmentGroups
 from drivers.hl7.nodes import Node, compile_nodes, value_of
 from drivers.hl7.orders import OrderReader
+from drivers.hl7.outline import outline_message
 from drivers.hl7.values import populated_values
 from drivers.hl7.wire import timestamps
 from drivers.hl7.wire.batches import split, split_chunks
@@ -31,6 +35,8 @@ from drivers.hl7.wire.message import (
 )
 from drivers.hl7.wire.path import FieldPath, parse_path, parse_wildcard_path
 from gateway.core.document import ABSENT, Absent, DocumentTooLargeError, Leaf, Select, ShownField, ShownPart
+from gateway.core.document_editing import Content, PathUse
+from gateway.core.document_outline import OutlineNode
 from gateway.core.document_values import PopulatedValue
 from gateway.core.orders import OrderedStep
 from gateway.core.patients import Admission
@@ -55,7 +61,7 @@ class Part(NamedTuple):
 class Hl7Documents:
     """The HL7 v2 document kind.
 
-    Implements `DocumentKind` and its extensions for attachments, wildcards, bodies and conversions.
+    Implements `DocumentKind` and its extensions for attachments, wildcards, bodies, conversions and edits.
     """
 
     conversions: Final = body.CONVERSIONS
@@ -133,6 +139,10 @@ class Hl7Documents:
             ]
             result.append(ShownPart(tuple(fields), title, SEGMENTS.get(title, "")))
         return result
+
+    def outline(self, content: Content) -> tuple[OutlineNode, ...]:
+        """Return the segments and fields as they are written. See `OutlinedKind.outline`."""
+        return outline_message(content)
 
     def values(self, data: bytes) -> Iterator[PopulatedValue]:
         """Yield the populated values of a message. See `ListingKind.values`."""
@@ -267,6 +277,22 @@ class Hl7Documents:
                 ) from None
 
         return make
+
+    def edit_path(self, path: str, use: PathUse, *, each: str = "") -> edit_paths.Path:
+        """Compile a path of an edit step. See `EditableKind.edit_path`."""
+        return edit_paths.compile_path(path, use, each)
+
+    def check_text(self, path: edit_paths.Path, text: str) -> None:
+        """Check a text for a field that holds a number or a time. See `EditableKind.check_text`."""
+        edit_paths.check_text(path, text)
+
+    def check_character_set(self, name: str) -> None:
+        """Check a value for MSH-18. See `EditableKind.check_character_set`."""
+        target_coding(name)
+
+    def draft(self, content: Content) -> Hl7Draft:
+        """Start to edit a message. See `EditableKind.draft`."""
+        return Hl7Draft(content)
 
     def time_from(self, text: str) -> str:
         """Convert an HL7 timestamp to ISO 8601."""

@@ -1,0 +1,107 @@
+"""The paths of edit steps: `PID-5.1`, `OBX[*]-8[2]`, `Z*`, and `.4` for a part of the current scope."""
+
+from __future__ import annotations
+
+import re
+from fnmatch import fnmatchcase
+from typing import Final, NamedTuple
+
+from drivers.hl7.wire.definitions import FIELD_TYPES
+from drivers.hl7.wire.message import DELIMITER_FIELDS, NULL
+from drivers.hl7.wire.value_types import VALUE_TYPES
+from gateway.core.document_editing import PathUse
+
+ALL: Final = -1  # the index `[*]`
+SEGMENT, FIELD, REPETITION, COMPONENT, SUBCOMPONENT = range(5)  # the depths at which a path can end
+_PATH: Final = re.compile(
+    r"([A-Z][A-Z0-9]{2}|[A-Z][A-Z0-9]?\*)(?:\[([1-9]\d{0,4}|\*)\])?"
+    r"(?:-([1-9]\d{0,2})(?:\[([1-9]\d{0,3}|\*)\])?(?:\.([1-9]\d{0,2})(?:\.([1-9]\d{0,2}))?)?)?",
+    re.ASCII,
+)
+
+
+class Path(NamedTuple):
+    """A compiled path. Numbers start at 1, and 0 means that the path does not specify one."""
+
+    text: str
+    segment: str  # a name, or a prefix and `*`
+    occurrence: int
+    field: int
+    repetition: int
+    component: int
+    subcomponent: int
+    depth: int
+    is_in_segment: bool = False  # it refers to the scope's segment
+    is_in_repetition: bool = False  # it refers to the scope's repetition
+
+
+def compile_path(text: str, use: PathUse, each: str) -> Path:
+    """Compile a path for `EditableKind.edit_path`. Raises ValueError with a message for the user."""
+    scope = compile_path(each, "each", "") if each and use != "each" else None
+    path = _parse(_absolute(text, scope), text)
+    if use == "each":
+        return _as_scope(path)
+    if scope is not None and path.segment == scope.segment and not path.occurrence:
+        is_in_repetition = bool(scope.field) and path.field == scope.field and not path.repetition
+        depth = max(path.depth, REPETITION) if is_in_repetition else path.depth
+        path = path._replace(depth=depth, is_in_segment=True, is_in_repetition=is_in_repetition)
+    _check_use(path, use)
+    return path
+
+
+def check_text(path: Path, text: str) -> None:
+    """Raise ValueError if the field is a number or a time in all HL7 versions, and `text` is not."""
+    if text in {"", NULL} or path.component > 1 or path.subcomponent > 1:
+        return
+    for field, name in FIELD_TYPES.get(path.segment, ()):
+        if field == path.field and not VALUE_TYPES[name].is_valid(text):
+            raise ValueError(f"found another kind of text, expected {VALUE_TYPES[name].expected}")
+
+
+def _absolute(text: str, scope: Path | None) -> str:
+    if not text.startswith("."):
+        return text
+    if scope is None:
+        raise ValueError(f"found {text!r} in a step without `each`, expected a field path such as PID-5.1")
+    if scope.field:
+        return f"{scope.segment}-{scope.field}{'' if text == '.' else text}"
+    return scope.segment if text == "." else f"{scope.segment}-{text[1:]}"
+
+
+def _parse(absolute: str, text: str) -> Path:
+    match = _PATH.fullmatch(absolute)
+    if match is None:
+        raise ValueError(f"found {text!r}, expected a path such as PID-5.1, PID-3[2].4, OBX[*]-8, NTE or Z*")
+    segment, *indexes = match.groups()
+    occurrence, field, repetition, component, subcomponent = (
+        ALL if index == "*" else int(index or 0) for index in indexes
+    )
+    depth = max((depth for depth, index in enumerate(indexes) if index), default=SEGMENT)
+    return Path(text, segment, occurrence, field, repetition, component, subcomponent, depth)
+
+
+def _as_scope(path: Path) -> Path:
+    if path.component or (path.segment == "MSH" and path.field in DELIMITER_FIELDS):
+        raise ValueError(f"found {path.text!r}, expected segments or repetitions, such as OBX or PID-3[*]")
+    _check_prefix(path)
+    return path._replace(repetition=path.repetition or ALL, depth=REPETITION) if path.field else path
+
+
+def _check_prefix(path: Path) -> None:
+    if "*" in path.segment and not path.is_in_segment and (path.field or path.occurrence):
+        raise ValueError(
+            f"found {path.text!r}, expected a complete segment name before a field or an index: "
+            f"use `each: {path.segment}` with a path such as .3"
+        )
+
+
+def _check_use(path: Path, use: PathUse) -> None:
+    _check_prefix(path)
+    if not path.field and use != "remove":
+        raise ValueError(f"found the segment {path.text!r}, expected one of its fields, such as PID-5 or .5")
+    if use == "read" or not fnmatchcase("MSH", path.segment):
+        return
+    if not path.field:
+        raise ValueError(f"found {path.text!r}, expected segments other than MSH, which every message needs")
+    if path.field in DELIMITER_FIELDS:
+        raise ValueError(f"found {path.text!r}, expected MSH fields from 3 upwards: delimiters cannot change")

@@ -1,0 +1,201 @@
+"""A message as nested lists, which are split only where a path leads. Joining them restores every byte."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from drivers.hl7.editing.coding import declared_coding
+from drivers.hl7.editing.lines import split_lines
+from drivers.hl7.editing.paths import ALL, FIELD, REPETITION, SEGMENT, Path
+from drivers.hl7.groups import SegmentGroups
+from drivers.hl7.wire.message import Message
+
+# Limit (HL7): Segments, fields, repetitions and components that the edit of one message splits or visits.
+# Beyond: The message is dead-lettered.
+PARTS_MAX: Final = 5_000_000
+
+Parts: TypeAlias = list[Any]
+"""Each item is bytes, the `Parts` into which it was split, or None if it was removed."""
+
+
+class Place(NamedTuple):
+    """A segment or a part of one: `parts[at]`. Removing other parts does not move it."""
+
+    position: int  # of the segment
+    parts: Parts
+    at: int
+    depth: int
+
+
+class Tree:
+    """The parts of one message."""
+
+    def __init__(self, data: bytes) -> None:
+        """Raises ValueError if `data` is not exactly one message."""
+        self.delimiters, self.start, segments, self._ends, self.names, self._frame_end = split_lines(data)
+        self.segments: Final[Parts] = segments
+        self.coding = declared_coding(segments[0], self.delimiters)
+        field, component, repetition, _, subcomponent, _ = self.delimiters
+        # the delimiter between the parts of a place, by its depth
+        self.separators: Final = [char.encode() for char in (field, repetition, component, subcomponent)]
+        self._positions: Final[dict[str, list[int]]] = {}
+        self._groups: SegmentGroups | None = None
+        self._budget = PARTS_MAX
+
+    def find_segments(self, path: Path, scope: Place | None) -> Sequence[int]:
+        """Return the positions of the segments that a path refers to, seen from `scope`."""
+        if scope is not None and path.is_in_segment:
+            return () if self.segments[scope.position] is None else (scope.position,)
+        is_all = path.occurrence == ALL or not (path.occurrence or path.field)
+        if scope is None or path.occurrence > 0 or path.segment == "MSH":
+            positions = self._named(path.segment)
+        else:
+            positions = self._in_group(path.segment, scope.position)
+            if not is_all:  # the nearest one before the scope, or else the first one after it
+                positions = positions[max(0, bisect_right(positions, scope.position) - 1) :]
+        present = (position for position in positions if self.segments[position] is not None)
+        if is_all:
+            self._spend(len(positions))
+            return list(present)
+        number = path.occurrence or 1
+        self._spend(number)
+        return list(islice(present, number - 1, number))
+
+    def find(self, path: Path, position: int, scope: Place | None, *, creates: bool = False) -> list[Place]:
+        """Return the places of a path in one segment. `creates` adds those that are missing."""
+        segment = Place(position, self.segments, position, SEGMENT)
+        if path.depth == SEGMENT:
+            return [segment]
+        if scope is not None and path.is_in_repetition:
+            places = [] if scope.parts[scope.at] is None else [scope]
+        else:  # MSH-1 is the separator itself, so it has no place
+            places = self._child(segment, path.field - (position == 0), creates=creates)
+            if places and path.depth > FIELD:
+                places = self._repetitions(places[0], path.repetition or 1, creates=creates)
+        for number in filter(None, (path.component, path.subcomponent)):
+            places = [child for place in places for child in self._child(place, number - 1, creates=creates)]
+        return places
+
+    def children(self, place: Place) -> Parts:
+        """Return the parts of a place, splitting it if necessary."""
+        parts = place.parts[place.at]
+        if not isinstance(parts, list):
+            parts = self.coding.split(parts, self.separators[place.depth], self._budget)
+            self._spend(len(parts))
+            place.parts[place.at] = parts
+        return parts
+
+    def first_value(self, place: Place) -> Place:
+        """Return the first subcomponent below a place, which is the value that a route reads there."""
+        while place.depth < len(self.separators):
+            item = place.parts[place.at]
+            if not isinstance(item, list) and (not item or (len(item) < 100 and item.isalnum())):
+                break
+            (place,) = (
+                self._repetitions(place, 1, creates=True)
+                if place.depth == FIELD
+                else self._child(place, 0, creates=True)
+            )
+        return place
+
+    def read(self, place: Place) -> bytes:
+        """Return the bytes of a place."""
+        return self._join(place.parts[place.at], place.depth)
+
+    def check_complete(self, path: Path, position: int) -> None:
+        """Raise ValueError if the path's field may continue on a following line that is not a segment."""
+        if self.names[position + 1 : position + 2] != [""]:
+            return
+        count = len(self.children(Place(position, self.segments, position, SEGMENT)))
+        if path.depth == SEGMENT or path.field - (position == 0) >= count - 1:
+            raise ValueError(
+                f"found no segment name at the start of segment {position + 2}, expected one: the sender "
+                f"must escape line breaks, because this line may be the rest of {self.names[position]}"
+            )
+
+    def pieces(self) -> Iterator[bytes]:
+        """Yield the bytes of the message."""
+        yield self.start
+        for segment, end in zip(self.segments, self._ends, strict=True):
+            if segment is not None:
+                yield self._join(segment, SEGMENT) if isinstance(segment, list) else segment
+                yield end
+        yield self._frame_end
+
+    def join_segments(self) -> None:
+        """Undo all splitting, before the character set changes."""
+        self.segments[:] = [item and self._join(item, SEGMENT) for item in self.segments]
+
+    def _join(self, item: bytes | Parts, depth: int) -> bytes:
+        if not isinstance(item, list):
+            return item
+        return self.separators[depth].join(
+            [
+                self._join(part, depth + 1) if isinstance(part, list) else part
+                for part in item
+                if part is not None
+            ]
+        )
+
+    def _child(self, place: Place, at: int, *, creates: bool) -> list[Place]:
+        parts = self.children(place)
+        if at >= len(parts):
+            if not creates:
+                return []
+            self._extend(parts, at + 1 - len(parts), place.depth + 1)
+        return [Place(place.position, parts, at, place.depth + 1)]
+
+    def _repetitions(self, field: Place, number: int, *, creates: bool) -> list[Place]:
+        parts = self.children(field)
+        if number == ALL:
+            self._spend(len(parts))
+            found = [at for at, part in enumerate(parts) if part and self._join(part, REPETITION)]
+            return [Place(field.position, parts, at, REPETITION) for at in found]
+        found = list(islice((at for at, part in enumerate(parts) if part is not None), number))
+        self._spend(found[-1] if found else len(parts))
+        if len(found) == number:
+            return [Place(field.position, parts, found[-1], REPETITION)]
+        if not creates:
+            return []
+        self._extend(parts, number - len(found), REPETITION)
+        return [Place(field.position, parts, len(parts) - 1, REPETITION)]
+
+    def _extend(self, parts: Parts, count: int, depth: int) -> None:
+        self._spend(count)
+        last = self._join(parts[-1] or b"", depth)
+        if (closed := self.coding.closed(last)) is not last:
+            parts[-1] = closed
+        parts += [b""] * count
+
+    def _named(self, name: str) -> Sequence[int]:
+        if name == "MSH":
+            return (0,)
+        if name not in self._positions:
+            prefix = name.removesuffix("*")
+            self._positions[name] = [
+                position
+                for position, candidate in enumerate(self.names)
+                if candidate == name or (prefix != name and candidate.startswith(prefix))
+            ]
+        return self._positions[name]
+
+    def _in_group(self, name: str, position: int) -> Sequence[int]:
+        """Return the segments with this name that belong to the same order or patient as the given one."""
+        if self._groups is None:
+            self._groups = SegmentGroups(Message(self.delimiters, self.names, "ascii"))
+        if name.endswith("*"):
+            named = self._named(name)
+            self._spend(len(named))
+            names = {self.names[at] for at in named}
+            return sorted(at for full_name in names for at in self._groups.all(full_name, position))
+        positions = self._groups.all(name, position)
+        self._spend(len(positions) // 100)  # they were only copied
+        return positions
+
+    def _spend(self, count: int) -> None:
+        self._budget -= count
+        if self._budget < 0:
+            raise ValueError(f"found more than {PARTS_MAX} parts of the message to visit, which is the limit")
