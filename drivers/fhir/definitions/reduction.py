@@ -16,6 +16,21 @@ _VALUES: Final = ("fixed", "pattern", "minValue", "maxValue")
 _CODES: Final = {"resourceType", "url", "version", "name", "caseSensitive", "content", "supplements"}
 UNIVERSAL_INVARIANT: Final = "ele-1"  # invariant of every element: it has a value or children
 MAX_VALUE_SET: Final = "http://hl7.org/fhir/StructureDefinition/elementdefinition-maxValueSet"
+_CORE: Final = "http://hl7.org/fhir/StructureDefinition/"
+_FROM_R5: Final = "http://hl7.org/fhir/5.0/StructureDefinition/extension-ElementDefinition."
+MIN_LENGTH: Final = f"{_CORE}minLength"
+REGEX: Final = f"{_CORE}regex"
+MUST_HAVE_VALUE: Final = f"{_FROM_R5}mustHaveValue"
+VALUE_ALTERNATIVES: Final = f"{_FROM_R5}valueAlternatives"
+NARRATIVE_LANGUAGES: Final = f"{_CORE}narrative-language-control"
+NARRATIVE_SOURCES: Final = f"{_CORE}narrative-source-control"
+RULE_EXTENSIONS: Final = frozenset(
+    {NARRATIVE_LANGUAGES, NARRATIVE_SOURCES, MIN_LENGTH, REGEX, MUST_HAVE_VALUE, VALUE_ALTERNATIVES}
+)
+"""The extensions of an ElementDefinition that add rules for its values."""
+ADDITIONAL_BINDINGS: Final = frozenset(
+    {f"{_FROM_R5}binding.additional", "http://hl7.org/fhir/tools/StructureDefinition/additional-binding"}
+)
 _SNOMED: Final = "http://snomed.info/sct"
 OMITTED_CODES_FILTER: Final = {
     "property": "left out",
@@ -28,6 +43,8 @@ OMITTED_CODES_FILTER: Final = {
 def reduce_structure(resource: dict[str, Any]) -> dict[str, Any]:
     """Return a reduced StructureDefinition with its snapshot."""
     reduced: dict[str, Any] = {name: value for name, value in resource.items() if name in _STRUCTURE}
+    if "abstract" in reduced:  # no rule depends on it, so a quoted value does not make a profile unusable
+        reduced["abstract"] = reduced["abstract"] in (True, "true")
     reduced["snapshot"] = {"element": [_element(element) for element in resource["snapshot"]["element"]]}
     return reduced
 
@@ -50,11 +67,16 @@ def _element(element: dict[str, Any]) -> dict[str, Any]:
     ]
     if constraints:
         reduced["constraint"] = constraints
+    rules = [extension for extension in element.get("extension", ()) if extension["url"] in RULE_EXTENSIONS]
+    if rules:
+        reduced["extension"] = rules
     binding = element.get("binding", {})
     if "valueSet" in binding:
-        reduced["binding"] = {name: binding[name] for name in ("strength", "valueSet")}
+        reduced["binding"] = {name: binding[name] for name in ("strength", "valueSet") if name in binding}
         limits = [
-            extension for extension in binding.get("extension", ()) if extension["url"] == MAX_VALUE_SET
+            extension
+            for extension in binding.get("extension", ())
+            if extension["url"] == MAX_VALUE_SET or extension["url"] in ADDITIONAL_BINDINGS
         ]
         if limits:
             reduced["binding"]["extension"] = limits

@@ -7,7 +7,12 @@ from typing import Any, Final
 
 import msgspec
 
-from drivers.fhir.definitions.reduction import MAX_VALUE_SET, UNIVERSAL_INVARIANT
+from drivers.fhir.definitions.reduction import (
+    ADDITIONAL_BINDINGS,
+    MAX_VALUE_SET,
+    RULE_EXTENSIONS,
+    UNIVERSAL_INVARIANT,
+)
 
 _CHOICE: Final = "[x]"
 _FHIR_TYPE: Final = "http://hl7.org/fhir/StructureDefinition/structuredefinition-fhir-type"
@@ -19,6 +24,16 @@ class ElementType(msgspec.Struct, frozen=True):
     code: str  # such as string, HumanName, BackboneElement, Resource
     profiles: tuple[str, ...] = ()
     target_profiles: tuple[str, ...] = ()  # for a Reference or canonical
+    aggregation: tuple[str, ...] = ()  # where the target may be: contained, referenced or bundled
+    versioning: str = ""  # of a reference: either, independent or specific
+
+
+class AdditionalBinding(msgspec.Struct, frozen=True):
+    """A further value set of a binding."""
+
+    purpose: str  # required, maximum, extensible, or one that only gives advice
+    value_set: str
+    has_usage: bool  # it applies only in some contexts, such as one country
 
 
 class Binding(msgspec.Struct, frozen=True):
@@ -27,6 +42,7 @@ class Binding(msgspec.Struct, frozen=True):
     strength: str  # required, extensible, preferred or example
     value_set: str  # canonical: `url` or `url|version`
     max_value_set: str = ""  # for an extensible or preferred binding: the outer limit of allowed codes
+    additional: tuple[AdditionalBinding, ...] = ()
 
 
 class Constraint(msgspec.Struct, frozen=True):
@@ -54,6 +70,7 @@ class Element:
         "children",
         "constraints",
         "content_reference",
+        "extensions",
         "fixed",
         "id",
         "is_attribute",
@@ -72,6 +89,7 @@ class Element:
         "slice_name",
         "slices",
         "slicing",
+        "type_path",
         "types",
     )
 
@@ -84,6 +102,7 @@ class Element:
             "id", path
         )  # a path that includes slice names: Patient.name:official.given
         self.path: Final = path
+        self.type_path = path  # the path from the nearest named type, such as Timing.repeat
         self.is_choice: Final = last.endswith(_CHOICE)
         self.name: Final = last.removesuffix(_CHOICE)  # "value" for value[x]
         self.min: Final[int] = definition.get("min", 0)
@@ -108,6 +127,7 @@ class Element:
         self.min_value: Final = _value(definition, "minValue")
         self.max_value: Final = _value(definition, "maxValue")
         self.max_length: Final[int | None] = definition.get("maxLength")
+        self.extensions: Final = _rule_extensions(definition)
         self.is_modifier: Final[bool] = definition.get("isModifier", False)
         self.is_attribute: Final = "xmlAttr" in definition.get("representation", ())
         self.slice_name: Final[str] = definition.get("sliceName", "")
@@ -144,7 +164,8 @@ class Structure:
         self.version: Final[str] = definition.get("version", "")
         self.name: Final[str] = definition.get("name", "")
         self.type: Final[str] = definition["type"].rpartition("/")[2]
-        self.kind: Final[str] = definition["kind"]  # primitive-type, complex-type, resource or logical
+        # primitive-type, complex-type, resource or logical; a profile cannot change that of its type
+        self.kind: Final[str] = definition["kind"] if base is None else base.kind
         self.is_abstract: Final[bool] = definition.get("abstract", False)
         self.is_profile: Final = definition.get("derivation") == "constraint"
         self.base: Final[str] = definition.get("baseDefinition", "")
@@ -175,6 +196,8 @@ def _tree(definitions: Sequence[Mapping[str, Any]], profile: str, base: Element 
         if not 0 < level <= len(ancestors):
             raise ValueError(f"{element.path} has no parent element")
         parent = ancestors[level - 1]
+        is_named = len(parent.types) == 1 and parent.types[0].code not in {"Element", "BackboneElement"}
+        element.type_path = f"{parent.types[0].code if is_named else parent.type_path}.{element.name}"
         if element.slice_name and element.name in parent.children:
             parent.children[element.name].slices.append(element)
         else:
@@ -220,6 +243,8 @@ def _type(definition: Mapping[str, Any]) -> ElementType:
         code=code,
         profiles=tuple(definition.get("profile", ())),
         target_profiles=tuple(definition.get("targetProfile", ())),
+        aggregation=tuple(definition.get("aggregation", ())),
+        versioning=definition.get("versioning", ""),
     )
 
 
@@ -235,7 +260,26 @@ def _binding(definition: Mapping[str, Any]) -> Binding | None:
         strength=definition["strength"],
         value_set=definition["valueSet"],
         max_value_set=limits[0] if limits else "",
+        additional=tuple(
+            _additional_binding(extension)
+            for extension in definition.get("extension", ())
+            if extension["url"] in ADDITIONAL_BINDINGS
+        ),
     )
+
+
+def _additional_binding(extension: Mapping[str, Any]) -> AdditionalBinding:
+    parts = {part["url"]: _value(part, "value") for part in extension.get("extension", ())}
+    return AdditionalBinding(str(parts.get("purpose", "")), str(parts.get("valueSet", "")), "usage" in parts)
+
+
+def _rule_extensions(definition: Mapping[str, Any]) -> Mapping[str, Sequence[Any]]:
+    """Return the values of the extensions that add rules to an element, by URL."""
+    values: dict[str, list[Any]] = {}
+    for extension in definition.get("extension", ()):
+        if extension["url"] in RULE_EXTENSIONS:
+            values.setdefault(extension["url"], []).append(_value(extension, "value"))
+    return values
 
 
 def _slicing(definition: Mapping[str, Any] | None) -> Slicing | None:

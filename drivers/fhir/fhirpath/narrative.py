@@ -7,50 +7,131 @@ from typing import Any, Final
 from xml.parsers import expat
 
 NAMESPACE: Final = "http://www.w3.org/1999/xhtml"
-_FORMATTING: Final = """
-    a abbr acronym b big blockquote br caption cite code col colgroup dd dfn div dl dt em h1 h2 h3 h4 h5 h6
-    hr i img li ol p pre q samp small span strong sub sup table tbody td tfoot th thead tr tt ul var
+_INLINE_NAMES: Final = """
+    a abbr acronym b bdo big br cite code dfn em i img kbd map q samp small span strong sub sup tt var
 """
+_BLOCK_NAMES: Final = "address blockquote div dl h1 h2 h3 h4 h5 h6 hr ol p pre table ul"
 _ATTRIBUTE_NAMES: Final = """
     abbr accesskey align alt axis bgcolor border cellhalign cellpadding cellspacing cellvalign char charoff
-    charset cite class colspan compact coords dir frame headers height href hreflang hspace id lang longdesc
-    name nowrap rel rev rowspan rules scope shape span src start style summary tabindex title type valign
-    value vspace width xml:lang xml:space
+    charset cite class colspan compact coords dir frame headers height href hreflang hspace id ismap lang
+    longdesc name nohref nowrap rel rev rowspan rules scope shape span src start style summary tabindex title
+    type usemap valign value vspace width xml:lang xml:space
 """
-_ELEMENTS: Final = frozenset(_FORMATTING.split())
+_FLOW: Final = frozenset(f"{_INLINE_NAMES} {_BLOCK_NAMES}".split())
+_CHILDREN: Final = {
+    name: frozenset(children.split())
+    for names, children in (
+        ("table", "caption col colgroup thead tfoot tbody tr"),
+        ("thead tfoot tbody", "tr"),
+        ("tr", "th td"),
+        ("colgroup", "col"),
+        ("ul ol", "li"),
+        ("dl", "dt dd"),
+        ("map", "area"),
+        ("area br col hr img", ""),
+    )
+    for name in names.split()
+}
+"""The elements that allow only certain children (HTML 4.0). All others allow `_FLOW`."""
+_ELEMENTS: Final = _FLOW.union(*_CHILDREN.values())
+_NOT_IN_PARAGRAPHS: Final = frozenset({"blockquote", "div", "ol", "p", "table", "ul"})
 _ATTRIBUTES: Final = frozenset(_ATTRIBUTE_NAMES.split())
+_URL_ATTRIBUTES: Final = frozenset({"href", "src", "longdesc", "cite", "usemap"})
+_IGNORED_IN_URLS: Final = re.compile(r"[\x00-\x20]+")  # browsers skip these when they read the scheme
+_SCRIPT_URL: Final = re.compile(r"(?:java|vb)script:|data:text/html", re.IGNORECASE)
+_ACTIVE_STYLE: Final = re.compile(r"(?:java|vb)script:|expression\(|@import|-moz-binding", re.IGNORECASE)
 
 
-_COMMENT_OR_INSTRUCTION: Final = re.compile(r"<!--.*?-->|<\?.*?\?>", re.DOTALL)
-_CDATA: Final = re.compile(r"<!\[CDATA\[(.*?)\]\]>", re.DOTALL)
-_TAG: Final = re.compile(r"""<([^\s/>]+)([^>"']*(?:(?:"[^"]*"|'[^']*')[^>"']*)*)>""")
-_ATTRIBUTE: Final = re.compile(r"""([^\s=/]+)\s*=\s*("[^"]*"|'[^']*')""")
-_TEXT: Final = re.compile(r">[^<]*[^< \t\r\n]|<img\s[^>]*\bsrc\b")
+class Xhtml:
+    """The result of parsing a narrative."""
+
+    def __init__(self, text: str) -> None:
+        """Parse a narrative in one pass. Errors are recorded, never raised."""
+        self.error = ""  # the first violation of txt-1
+        self.misplaced = ""  # the first element that HTML does not allow where it is
+        self.has_content = False  # text or an image (txt-2)
+        self.has_unlabelled_text = False  # text outside the classes boilerplate, generated and original
+        self.language = ""  # of the outer div
+        self.sections: Final[list[str]] = []  # the languages of the divs directly inside it
+        self.links: Final[list[tuple[str, str]]] = []  # the element's name and its href or src
+        self._open: Final[list[str]] = []
+        self._paragraphs = 0  # open p elements
+        self._label_depth = 0  # depth of the outermost open element that names its source, or 0
+        parser = expat.ParserCreate()
+        parser.buffer_text = True
+        parser.StartElementHandler = self._start
+        parser.EndElementHandler = self._end
+        parser.CharacterDataHandler = self._text
+        self.error = _parse(parser, text) or self.error
+
+    def _start(self, name: str, attributes: dict[str, str]) -> None:
+        parent = self._open[-1] if self._open else ""
+        self._open.append(name)
+        if not parent:
+            self.language = attributes.get("xml:lang") or attributes.get("lang", "")
+            if name != "div" or attributes.get("xmlns") != NAMESPACE:
+                self._fail(f"found {name!r} without the namespace {NAMESPACE}, expected a div with it")
+        elif name not in _CHILDREN.get(parent, _FLOW):
+            if name not in _ELEMENTS:
+                self._fail(f"found the element {name!r}, expected formatted text")
+            self.misplaced = self.misplaced or f"<{name}> inside <{parent}>"
+        elif self._paragraphs and name in _NOT_IN_PARAGRAPHS:
+            self.misplaced = self.misplaced or f"<{name}> inside <p>"
+        if name == "p":
+            self._paragraphs += 1
+        if attributes:
+            self._read_attributes(name, attributes)
+
+    def _read_attributes(self, name: str, attributes: dict[str, str]) -> None:
+        for attribute, value in attributes.items():
+            if attribute in _URL_ATTRIBUTES:
+                self.links.append((name, value))
+                self.has_content |= name == "img"
+                if _SCRIPT_URL.match(_IGNORED_IN_URLS.sub("", value)):
+                    self._fail(f"found a script in the attribute {attribute!r}, expected a link")
+            elif attribute == "style":
+                if _ACTIVE_STYLE.search(_IGNORED_IN_URLS.sub("", value)):
+                    self._fail("found a script or an import in the attribute 'style', expected plain CSS")
+            elif attribute == "class":
+                if not self._label_depth and {"boilerplate", "generated", "original"} & set(value.split()):
+                    self._label_depth = len(self._open)
+            elif attribute not in _ATTRIBUTES and (attribute, value) != ("xmlns", NAMESPACE):
+                self._fail(f"found the attribute {attribute!r}, expected formatted text")
+        if name == "div" and len(self._open) == 2:
+            language = attributes.get("xml:lang") or attributes.get("lang")
+            self.sections.extend([language] if language else ())
+
+    def _end(self, name: str) -> None:
+        if self._label_depth == len(self._open):
+            self._label_depth = 0
+        self._open.pop()
+        if name == "p":
+            self._paragraphs -= 1
+
+    def _text(self, text: str) -> None:
+        if text.strip(" \t\r\n"):
+            self.has_content = True
+            if not self._label_depth:
+                self.has_unlabelled_text = True
+            if self._open[-1] in _CHILDREN:
+                self.misplaced = self.misplaced or f"text directly inside <{self._open[-1]}>"
+
+    def _fail(self, reason: str) -> None:
+        self.error = self.error or reason
 
 
 def is_narrative(text: str) -> bool:
     """Return whether this is a `div` with only basic formatting and with some text or an image."""
-    return not narrative_error(text)
-
-
-def narrative_error(text: str) -> str:
-    """Return the reason why a narrative is invalid, or an empty string if it is valid."""
-    error = well_formedness_error(text)  # checked first so that the patterns below match only real tags
-    if error:
-        return error
-    if "<!" in text or "<?" in text:
-        text = _CDATA.sub("x", _COMMENT_OR_INSTRUCTION.sub("", text))
-    tags = _TAG.findall(text)
-    name, attributes = tags[0]
-    if name != "div" or ("xmlns", NAMESPACE) not in _attributes(attributes):
-        return f"found {name!r} without the namespace {NAMESPACE}, expected a div with it"
-    errors = (_tag_error(name, attributes) for name, attributes in set(tags))
-    return next((error for error in errors if error), "") or ("" if _TEXT.search(text) else "found no text")
+    xhtml = Xhtml(text)
+    return not xhtml.error and xhtml.has_content
 
 
 def well_formedness_error(text: str) -> str:
     """Return the reason why this text is not a well-formed, embeddable XML element, or an empty string."""
-    parser = expat.ParserCreate()
+    return _parse(expat.ParserCreate(), text)
+
+
+def _parse(parser: expat.XMLParserType, text: str) -> str:
     parser.StartDoctypeDeclHandler = _reject_doctype
     try:
         parser.Parse(text, True)
@@ -67,16 +148,3 @@ class _DoctypeError(Exception):
 
 def _reject_doctype(*_details: Any) -> None:
     raise _DoctypeError
-
-
-def _attributes(text: str) -> list[tuple[str, str]]:
-    return [(name, value[1:-1]) for name, value in _ATTRIBUTE.findall(text)]
-
-
-def _tag_error(name: str, attributes: str) -> str:
-    if name not in _ELEMENTS:
-        return f"found the element {name!r}, expected formatted text"
-    for attribute, value in _attributes(attributes) if attributes else ():
-        if attribute not in _ATTRIBUTES and (attribute, value) != ("xmlns", NAMESPACE):
-            return f"found the attribute {attribute!r}, expected formatted text"
-    return ""

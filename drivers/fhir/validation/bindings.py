@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
+import msgspec
+
 from drivers.fhir.definitions.code_forms import SYNTAX_CHECKS, UNITS
 from drivers.fhir.definitions.structure import Binding
 from drivers.fhir.definitions.value_sets import ValueSet, ValueSets, normalise_display
@@ -37,7 +39,20 @@ def binding_check(value_sets: ValueSets, binding: Binding, type_name: str) -> li
     if binding.max_value_set:
         rule = f"maxValueSet {binding.max_value_set}"
         checks.append(_build_check(value_sets, binding.max_value_set, type_name, rule, is_warning=False))
+    for purpose, value_set, has_usage in map(msgspec.structs.astuple, binding.additional):
+        if purpose not in {"required", "maximum", "extensible"}:
+            continue
+        rule = f"{'extensible' if purpose == 'extensible' else 'required'} additional binding {value_set}"
+        checks.append(
+            partial(_skip_conditional, value_set)
+            if has_usage
+            else _build_check(value_sets, value_set, type_name, rule, is_warning=purpose == "extensible")
+        )
     return checks
+
+
+def _skip_conditional(value_set: str, _value: Any, path: ElementPath, examination: Examination) -> None:
+    examination.cannot_check(path, f"codes of {value_set}", "this binding applies only in certain contexts")
 
 
 def _check_has_code(rule: str, value: Any, path: ElementPath, examination: Examination) -> None:
@@ -123,7 +138,7 @@ def code_check(value_sets: ValueSets, *, is_warning: bool = False) -> Check:
         if system is None or code is None:
             return
         if ":" not in system:
-            check_system(value, path, examination, is_warning=True)  # "should reference to some definition"
+            check_system(value, path, examination, is_warning=is_warning)
             return
         has_code = value_sets.has_code(system, code)
         if has_code is None:

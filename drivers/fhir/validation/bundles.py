@@ -1,101 +1,145 @@
-"""Checks the references between resources in one Bundle or container. FHIR R4, "Bundle", "References"."""
+"""Checks the entries and links of Bundles, and contained resources. FHIR R4, "Bundle", "References"."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
+from urllib.parse import parse_qsl
 
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.examination import Examination, format_value
 from drivers.fhir.validation.locations import ElementPath
-from drivers.fhir.validation.rules import CONTAINED, FULL_URL, IN_BUNDLES
-from drivers.fhir.validation.scope import LITERAL
+from drivers.fhir.validation.rules import CONTAINED, FULL_URL
+from drivers.fhir.validation.scope import LITERAL, objects_in
+from drivers.fhir.validation.self_contained import check_self_contained
 
 CONTAINED_IS_REFERENCED: Final = "dom-3"
 """The invariant checked here in Python, because its expression scans the whole resource for each contained
 one.
 """
 
-WITHOUT_URLS: Final = ("transaction", "batch", "transaction-response", "batch-response")
-_PARTS: Final = ("subject", "encounter", "author", "attester", "custodian", "event", "section")
-INCLUDED: Final[Mapping[str, tuple[str, ...]]] = {
-    "document Composition": _PARTS,
-    "message MessageHeader": ("focus",),
-}
-"""By Bundle type and first resource type: the elements whose references must resolve to other entries."""
-
-_LOCAL_REFERENCE: Final = re.compile(r'"(#[A-Za-z0-9.-]*)"')
-LOCAL: Final = ("urn:uuid:", "urn:oid:")
-"""Prefixes of references that are meaningful only within a Bundle."""
+_WITHOUT_URLS: Final = ("transaction", "batch", "transaction-response", "batch-response")
+_WITHOUT_PAGES: Final = ("document", "message", "collection", *_WITHOUT_URLS)
+_PAGE_LINKS: Final = ("first", "previous", "next", "last")
+_LINKS: Final = "definition of Bundle.link"
+_SEARCH_RESULTS: Final = "search results"
+# in JSON text: a whole string, or the value of an attribute in a narrative
+_LOCAL_REFERENCE: Final = re.compile(r"""["'](#[A-Za-z0-9.-]*)\\?(?=["'])""")
 
 
-def check_entries(bundle: Mapping[str, Any], path: ElementPath, examination: Examination) -> None:
-    """Check that the fullUrl of each entry matches the type and id of its resource."""
-    needs_url = bundle.get("type") not in WITHOUT_URLS
-    for index, entry in _objects(bundle.get("entry")):
-        url, resource = entry.get("fullUrl"), entry.get("resource")
-        at = (((path, "entry"), index), "fullUrl")
-        if url is None and needs_url and isinstance(resource, dict) and "id" in resource:
-            expected = "the URL of the resource"
-            examination.report(at, "nothing", expected, rule=FULL_URL, is_warning=True)
-        if not isinstance(url, str) or not isinstance(resource, dict):
-            continue
-        if ":" not in url:
-            examination.report(
-                at, format_value(url), "an absolute URL: https://… or urn:uuid:…", rule=FULL_URL
-            )
-        address = LITERAL.fullmatch(url)
-        if address is None or not address["base"]:
-            continue
-        name, id_ = resource.get("resourceType"), resource.get("id")
-        type_, _, url_id = address[0].removeprefix(address["base"]).partition("/")
-        if isinstance(name, str) and name in RESOURCE_TYPES and type_ != name:
-            expected = f"that of a {name}, to match the resource"
-            examination.report(at, f"the URL of a {type_}", expected, rule=FULL_URL)
-        # only a warning, because official examples do this
-        elif isinstance(id_, str) and url_id.partition("/")[0] != id_:
-            expected = f"{id_}, the id of the resource"
-            examination.report(at, format_value(url_id), expected, rule=FULL_URL, is_warning=True)
+def check_bundle(bundle: Mapping[str, Any], path: ElementPath, examination: Examination) -> None:
+    """Check the rules of a Bundle that its definition states only in prose."""
+    type_ = bundle.get("type")
+    searched = _searched_types(bundle) if type_ == "searchset" else None
+    for index, entry in objects_in(bundle.get("entry")):
+        at = ((path, "entry"), index)
+        if "fullUrl" in entry:
+            _check_full_url(entry, (at, "fullUrl"), examination)
+        elif type_ not in _WITHOUT_URLS and _needs_full_url(entry):
+            expected = "the URL of the resource, or urn:uuid:… if it has none"
+            examination.report((at, "fullUrl"), "nothing", expected, rule=FULL_URL)
+        if searched is not None:
+            _check_search_result(entry, searched, (at, "resource"), examination)
+    _check_links(bundle, path, examination)
+    check_self_contained(bundle, path, examination)
 
 
-def check_included(bundle: Mapping[str, Any], path: ElementPath, examination: Examination) -> None:
-    """Check that a document includes what its Composition refers to, and a message the focus of its header.
+def _member(entry: Mapping[str, Any], name: str, child: str) -> Any:
+    """Return the value at `name.child`, or None."""
+    value = entry.get(name)
+    return value.get(child) if isinstance(value, dict) else None
 
-    FHIR R4, "Documents", "Content and Assembly"; "Messaging".
-    """
-    first = next(_objects(bundle.get("entry")), None)
-    entries = examination.scope.entries
-    resource = None if first is None else first[1].get("resource")
-    if first is None or entries is None or not isinstance(resource, dict):
+
+def _needs_full_url(entry: Mapping[str, Any]) -> bool:
+    """Return whether an entry has a resource with an identity. A POST and a search's outcome have none."""
+    is_exempt = _member(entry, "request", "method") == "POST" or _member(entry, "search", "mode") == "outcome"
+    return "resource" in entry and not is_exempt
+
+
+def _check_full_url(entry: Mapping[str, Any], path: ElementPath, examination: Examination) -> None:
+    """Check that a fullUrl is absolute, and that a RESTful one matches the type and id of its resource."""
+    url, resource = entry["fullUrl"], entry.get("resource")
+    if not isinstance(url, str):
         return
-    names = INCLUDED.get(f"{bundle.get('type')} {resource.get('resourceType')}", ())
-    url = first[1].get("fullUrl")
-    for name in names:
-        at = ((((path, "entry"), first[0]), "resource"), name)
-        for address, reference_path in _references(resource.get(name), at):
-            if address[:1] != "#" and entries.find(address, url if isinstance(url, str) else "") is None:
-                examination.report(
-                    reference_path,
-                    format_value(address),
-                    f"an entry of this {bundle['type']}",
-                    rule=IN_BUNDLES,
-                )
+    if ":" not in url:
+        examination.report(path, format_value(url), "an absolute URL: https://… or urn:uuid:…", rule=FULL_URL)
+    address = LITERAL.fullmatch(url)
+    if address is None or not address["base"] or address["type"] not in RESOURCE_TYPES:
+        return
+    if not isinstance(resource, dict):
+        return
+    name, id_ = resource.get("resourceType"), resource.get("id")
+    if isinstance(name, str) and name in RESOURCE_TYPES and address["type"] != name:
+        expected = f"that of a {name}, to match the resource"
+        examination.report(path, f"the URL of a {address['type']}", expected, rule=FULL_URL)
+    elif id_ is None:
+        # the server assigns the id of a resource that is posted
+        is_warning = _member(entry, "request", "method") == "POST"
+        found, expected = (
+            "a RESTful URL for a resource without an id",
+            "its id in the resource, or urn:uuid:…",
+        )
+        examination.report(path, found, expected, rule=FULL_URL, is_warning=is_warning)
+    elif isinstance(id_, str) and address["id"] != id_:  # only a warning, because official examples do this
+        expected = f"{id_}, the id of the resource"
+        examination.report(path, format_value(address["id"]), expected, rule=FULL_URL, is_warning=True)
 
 
-def _references(value: Any, path: ElementPath) -> Iterator[tuple[str, ElementPath]]:
-    """Yield each reference within an element, with its path."""
-    waiting = [(value, path)]
-    while waiting:
-        item, at = waiting.pop()
-        if isinstance(item, list):
-            waiting += [(below, (at, index)) for index, below in enumerate(item)]
-        elif isinstance(item, dict):
-            address = item.get("reference")
-            if isinstance(address, str):
-                yield address, (at, "reference")
-            waiting += [(below, (at, name)) for name, below in item.items() if name != "extension"]
+def _check_links(bundle: Mapping[str, Any], path: ElementPath, examination: Examination) -> None:
+    """Check that only search results and histories have pages, and that each page has one link."""
+    seen = set()
+    type_ = bundle.get("type")
+    for index, link in objects_in(bundle.get("link")):
+        relation, at = link.get("relation"), (((path, "link"), index), "relation")
+        if relation in _PAGE_LINKS and type_ in _WITHOUT_PAGES:
+            expected = f"no paging links in a {type_}: only a searchset or history has pages"
+            examination.report(at, format_value(relation), expected, rule=_LINKS)
+        elif relation in _PAGE_LINKS or relation == "self":
+            if relation in seen:
+                examination.report(at, f"a second {relation} link", "at most one", rule=_LINKS)
+            seen.add(relation)
+
+
+def _searched_types(bundle: Mapping[str, Any]) -> frozenset[str]:
+    """Return the resource types that the self link searches for, or an empty set if it does not say."""
+    links = (
+        link.get("url") for _index, link in objects_in(bundle.get("link")) if link.get("relation") == "self"
+    )
+    address, _, query = next((url for url in links if isinstance(url, str)), "").partition("?")
+    parameters = parse_qsl(query)
+    last = address.removesuffix("/_search").rpartition("/")[2]
+    # operations and named queries return any type, and a search of contained resources their containers
+    if "$" in last or any(name in {"_query", "_contained"} for name, _value in parameters):
+        return frozenset()
+    if last in RESOURCE_TYPES:
+        return frozenset({last})
+    names = (name for key, value in parameters if key == "_type" for name in value.split(","))
+    return frozenset(name for name in names if name in RESOURCE_TYPES)
+
+
+def _check_search_result(
+    entry: Mapping[str, Any], searched: frozenset[str], path: ElementPath, examination: Examination
+) -> None:
+    """Check that an entry of a searchset has a resource that fits its search mode. FHIR R4, "Search"."""
+    if "resource" not in entry:
+        examination.report(path, "nothing", "a resource in each entry of a searchset", rule=_SEARCH_RESULTS)
+    name, mode = _member(entry, "resource", "resourceType"), _member(entry, "search", "mode")
+    if not isinstance(name, str) or name not in RESOURCE_TYPES:
+        return
+    if mode == "outcome" or (mode is None and name == "OperationOutcome"):
+        if name != "OperationOutcome":
+            expected = "an OperationOutcome, because search.mode is outcome"
+            examination.report(path, f"a {name}", expected, rule=_SEARCH_RESULTS)
+        return
+    is_warning = mode is None  # the entry may be an included resource, or the result of an operation
+    if "id" not in entry["resource"]:
+        expected = "the id of the search result"
+        examination.report((path, "id"), "nothing", expected, rule=_SEARCH_RESULTS, is_warning=is_warning)
+    if searched and name not in searched and mode != "include":
+        expected = f"a {' or '.join(sorted(searched))} as in the self link, or the search.mode include"
+        examination.report(path, f"a {name}", expected, rule=_SEARCH_RESULTS, is_warning=is_warning)
 
 
 def check_contained(resource: Mapping[str, Any], path: ElementPath, examination: Examination) -> None:
@@ -105,7 +149,7 @@ def check_contained(resource: Mapping[str, Any], path: ElementPath, examination:
     seen = set()
     references = _local_references(resource)
     refers_back = "#" in references
-    for index, contained in _objects(resource.get("contained")):
+    for index, contained in objects_in(resource.get("contained")):
         id_ = contained.get("id")
         at = ((path, "contained"), index)
         if id_ is None:
@@ -123,26 +167,8 @@ def check_contained(resource: Mapping[str, Any], path: ElementPath, examination:
 
 
 def _local_references(resource: Mapping[str, Any]) -> set[str]:
-    """Return all strings that look like local references, including URLs such as Measure.library.
+    """Return all strings that look like local references, including canonicals and links in narratives.
 
     False positives are harmless.
     """
     return set(_LOCAL_REFERENCE.findall(json.dumps(resource, default=str)))
-
-
-def check_local_reference(reference: Mapping[str, Any], path: ElementPath, examination: Examination) -> None:
-    """Check that a urn:uuid or urn:oid reference resolves to an entry of this Bundle."""
-    address = reference.get("reference")
-    if not isinstance(address, str) or not address.startswith(LOCAL):
-        return
-    scope = examination.scope
-    if scope.entries is not None and scope.resolve(address) is None:
-        expected = "the fullUrl of an entry of this Bundle"
-        examination.report((path, "reference"), format_value(address), expected, rule=IN_BUNDLES)
-
-
-def _objects(values: Any) -> Iterator[tuple[int, Mapping[str, Any]]]:
-    """Yield the index and value of each JSON object in a list."""
-    for index, item in enumerate(values if isinstance(values, list) else ()):
-        if isinstance(item, dict):
-            yield index, item

@@ -9,6 +9,7 @@ from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.structure import Constraint, Element, ElementType, Structure
 from drivers.fhir.definitions.value_sets import ValueSets
 from drivers.fhir.resource_types import RESOURCE_TYPES
+from drivers.fhir.validation.attachments import check_attachment
 from drivers.fhir.validation.bindings import binding_check, check_system, code_check, unit_check
 from drivers.fhir.validation.bundles import CONTAINED_IS_REFERENCED
 from drivers.fhir.validation.conformance import check_conforms
@@ -18,7 +19,8 @@ from drivers.fhir.validation.fast_path import fast_check_for
 from drivers.fhir.validation.invariants import invariant_check
 from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.narrative import RULES as NARRATIVE_RULES
-from drivers.fhir.validation.narrative import check_narrative
+from drivers.fhir.validation.narrative import check_narrative, narrative_control_checks
+from drivers.fhir.validation.nested_resources import RESOURCES, nested_resource_check
 from drivers.fhir.validation.objects import (
     NO_VALUE,
     Check,
@@ -30,23 +32,23 @@ from drivers.fhir.validation.objects import (
     required_extras_check,
 )
 from drivers.fhir.validation.primitives import PRIMITIVES
-from drivers.fhir.validation.references import target_check
+from drivers.fhir.validation.references import local_canonical_check, reference_checks
 from drivers.fhir.validation.rules import rule_name
 from drivers.fhir.validation.slicing import build_slicing_check
 from drivers.fhir.validation.values import (
     check_canonical,
     check_uri,
     fixed_check,
-    length_check,
+    missing_value_check,
     pattern_check,
     range_check,
+    text_checks,
 )
 
 QUANTITIES: Final = frozenset({"Quantity", "Age", "Count", "Distance", "Duration"})
 # invariants that are checked in Python instead of by their expressions
 _CHECKED_HERE: Final = NARRATIVE_RULES | {CONTAINED_IS_REFERENCED}
 _MORE_CHECKS: Final = {"xhtml": check_narrative, "uri": check_uri, "canonical": check_canonical}
-RESOURCES: Final = frozenset({"Resource", "DomainResource"})
 # unconstrained element for the ids and extensions of primitive values
 _ANY_NUMBER: Final = Element({"path": "Element"})
 
@@ -58,6 +60,7 @@ class Compiler:
         self.definitions: Final = definitions
         self.value_sets: Final = ValueSets(definitions)
         self._rules: Final[dict[str, ObjectRules]] = {}
+        self._primitive_profiles: Final[dict[str, Check]] = {}
         self._extension_check: Check | None = None
         self._nested: Final[dict[tuple[int, str], ObjectRules]] = {}  # keyed by element and type
 
@@ -71,6 +74,38 @@ class Compiler:
             cached = self._rules[name] = self._of_structure(structure)
         return cached
 
+    def profile_check(self, url: str) -> Check | None:
+        """Return the check for a value of a profile, which may be primitive, or None if it is unknown."""
+        structure = self.definitions.type(url)
+        if structure is None or structure.type not in PRIMITIVES:
+            rules = self.rules(url)
+            return None if rules is None else rules.check
+        if url not in self._primitive_profiles:
+            self._primitive_profiles[url] = self.value_check(structure.root, ElementType(code=structure.type))
+        return self._primitive_profiles[url]
+
+    def nested_resource_rules(self, element: Element, name: str) -> ObjectRules:
+        """Return the rules for a resource of the type `name` in an element that constrains its children."""
+        structure = self.definitions.type(name)
+        assert structure is not None
+        root = structure.root
+        return ObjectRules(
+            name,
+            lambda: self._resource_members({**root.children, **element.children}, root.constraints, name),
+        )
+
+    def _resource_members(
+        self, elements: Mapping[str, Element], constraints: Iterable[Constraint], name: str
+    ) -> Members:
+        """Return the members of a resource, which also has a `resourceType` and a stricter id."""
+        members = self._members(elements, constraints, name)
+        id_check = all_of([_resource_id, members.checks["id"]])
+        checks = {**members.checks, "resourceType": _accept, "id": id_check}
+        accepts = {**members.accepts, "resourceType": _is_accepted}
+        if "id" in accepts:
+            accepts["id"] = PRIMITIVES["id"].is_valid
+        return members._replace(checks=checks, accepts=accepts)
+
     def _of_structure(self, structure: Structure) -> ObjectRules:
         root = structure.root
         title = structure.type if not structure.is_profile else f"{structure.type} ({structure.name})"
@@ -82,12 +117,8 @@ class Compiler:
             }
             constraints |= {constraint.key: constraint for constraint in root.constraints}
             elements = {**(base.root.children if base else {}), **root.children}
-            members = self._members(elements, constraints.values(), structure.type)
-            if structure.kind != "resource":
-                return members
-            checks = {**members.checks, "resourceType": _accept, "id": _resource_id}
-            accepts = {**members.accepts, "resourceType": _is_accepted, "id": PRIMITIVES["id"].is_valid}
-            return members._replace(checks=checks, accepts=accepts)
+            members = self._resource_members if structure.kind == "resource" else self._members
+            return members(elements, constraints.values(), structure.type)
 
         return ObjectRules(title, compile_)
 
@@ -102,10 +133,9 @@ class Compiler:
                 constraints = {
                     constraint.key: constraint for constraint in (base.root.constraints if base else ())
                 }
-                if len(element.types) == 1:
-                    constraints |= {constraint.key: constraint for constraint in element.constraints}
+                constraints |= {constraint.key: constraint for constraint in element.constraints}
                 elements = {**(base.root.children if base else {}), **element.children}
-                at = element.path if "Element" in type_.code else type_.code
+                at = element.type_path if "Element" in type_.code else type_.code
                 return self._members(elements, constraints.values(), at)
 
             rules = self._nested[key] = ObjectRules(element.path, compile_)
@@ -147,6 +177,8 @@ class Compiler:
         invariants = self._invariants(type_name, constraints)
         if type_name == "Coding":
             invariants.append(code_check(self.value_sets))
+        if type_name == "Attachment":
+            invariants.append(check_attachment)
         if type_name == "Identifier":
             invariants.append(check_system)
         if type_name in QUANTITIES:
@@ -157,10 +189,12 @@ class Compiler:
         """Return the check for the id and extensions of a primitive value. A profile may require some."""
         children = {name: child for name, child in element.children.items() if name != "value"}
         if not children:
-            return self._type_check(ElementType(code="Element"))
-        base = self.definitions.type("Element")
-        elements = {**(base.root.children if base else {}), **children}
-        return ObjectRules(element.path, lambda: self._members(elements, (), "Element")).check
+            check = self._type_check(ElementType(code="Element"))
+        else:
+            base = self.definitions.type("Element")
+            elements = {**(base.root.children if base else {}), **children}
+            check = ObjectRules(element.path, lambda: self._members(elements, (), "Element")).check
+        return all_of([check, *missing_value_check(element)])
 
     def _member(self, element: Element, key: str, type_: ElementType) -> Check:
         if element.max == 0:
@@ -177,16 +211,15 @@ class Compiler:
     def value_check(self, element: Element, type_: ElementType) -> Check:
         """Return the check for a single value of an element."""
         code = type_.code
+        if code in RESOURCES or code in RESOURCE_TYPES:
+            return nested_resource_check(self, element)
         checks: list[Check] = []
         if element.children and code not in PRIMITIVES:
             checks.append(self._of_element(element, type_).check)
         if not checks or type_.profiles:
             checks.append(self._type_check(type_))
-        if not element.children and len(element.types) == 1:
-            type_keys = self._keys_of_type(code)
-            checks += self._invariants(
-                code, [constraint for constraint in element.constraints if constraint.key not in type_keys]
-            )
+        if not element.children or code in PRIMITIVES:
+            checks += self.element_invariants(element, code)
         if code in _MORE_CHECKS:
             checks.append(_MORE_CHECKS[code])
         if element.children and code in PRIMITIVES:
@@ -202,13 +235,26 @@ class Compiler:
             checks.append(pattern_check(element))
         if element.binding is not None:
             checks += binding_check(self.value_sets, element.binding, code)
-        if code == "Reference" and type_.target_profiles:
-            checks += target_check(self.definitions, element, type_.target_profiles)
-        if element.max_length is not None:
-            checks.append(length_check(element, element.max_length))
+        if code == "Reference":
+            checks += reference_checks(self.definitions, element, type_)
+        elif code == "canonical":
+            checks.append(local_canonical_check(self.definitions, element, type_))
+        elif code == "Narrative":
+            checks += narrative_control_checks(element)
+        if code in PRIMITIVES:
+            checks += text_checks(element)
         if element.min_value is not None or element.max_value is not None:
             checks.append(range_check(element))
         return all_of(checks)
+
+    def element_invariants(self, element: Element, code: str) -> list[Check]:
+        """Return the checks of the invariants that an element adds to those of the type `code`."""
+        if not element.constraints:
+            return []
+        type_keys = self._keys_of_type(code)
+        return self._invariants(
+            code, [constraint for constraint in element.constraints if constraint.key not in type_keys]
+        )
 
     def _invariants(self, type_name: str, constraints: Iterable[Constraint]) -> list[Check]:
         return [
@@ -230,10 +276,9 @@ class Compiler:
         """Return the check for a type, without the constraints of a particular element."""
         code = type_.code
         if code in PRIMITIVES:
-            return _primitive_check(code)
-        if code in RESOURCES or code in RESOURCE_TYPES:
-            check = _resource_check(type_)
-            return all_of([check, _profile_check(type_)]) if len(type_.profiles) > 1 else check
+            if not type_.profiles:
+                return _primitive_check(code)
+            return all_of([_primitive_check(code), self._primitive_profile_check(type_)])
         if code == "Extension":
             return self._check_extension
         only = self.rules(type_.profiles[0]) if len(type_.profiles) == 1 else None
@@ -241,6 +286,12 @@ class Compiler:
         if rules is None:
             return _unknown_type(code)
         return rules.check if only or not type_.profiles else all_of([rules.check, _profile_check(type_)])
+
+    def _primitive_profile_check(self, type_: ElementType) -> Check:
+        """Return the check for the profiles of a primitive type. With one profile, it names the rule."""
+        structure = self.definitions.type(type_.profiles[0]) if len(type_.profiles) == 1 else None
+        only = self.profile_check(structure.url) if structure and structure.type in PRIMITIVES else None
+        return only or _profile_check(type_)
 
     def _check_extension(self, value: Any, path: ElementPath, examination: Examination) -> None:
         if self._extension_check is None:
@@ -277,24 +328,6 @@ def _profile_check(type_: ElementType) -> Check:
 
     def check(value: Any, path: ElementPath, examination: Examination) -> None:
         check_conforms(value, type_.profiles, path, examination, found=description, rule=rule)
-
-    return check
-
-
-def _resource_check(type_: ElementType) -> Check:
-    required_type = None if type_.code in RESOURCES else type_.code
-    only = type_.profiles if len(type_.profiles) == 1 else ()
-
-    def check(value: Any, path: ElementPath, examination: Examination) -> None:
-        if (
-            isinstance(value, dict)
-            and required_type is not None
-            and value.get("resourceType") != required_type
-        ):
-            actual, rule = format_value(value.get("resourceType")), f"type {required_type}"
-            examination.report((path, "resourceType"), actual, required_type, rule=rule)
-            return
-        examination.validator.check_resource(value, path, examination, only)
 
     return check
 

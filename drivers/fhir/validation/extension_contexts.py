@@ -9,13 +9,17 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from drivers.fhir.definitions.definitions import CORE
 from drivers.fhir.definitions.structure import Structure
+from drivers.fhir.fhirpath.closures import Run
+from drivers.fhir.fhirpath.compiler import Compiler as ExpressionCompiler
 from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
 from drivers.fhir.fhirpath.expressions import Invariant, compile_invariant
 from drivers.fhir.fhirpath.model import TypedValue, get_type_registry
+from drivers.fhir.fhirpath.parser import parse
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.invariants import get_context
-from drivers.fhir.validation.locations import ElementPath, path_steps
+from drivers.fhir.validation.locations import ElementPath, path_steps, value_at
 from drivers.fhir.validation.scope import Scope
 
 if TYPE_CHECKING:
@@ -24,6 +28,12 @@ if TYPE_CHECKING:
 _PATHS_MAX: Final = 10_000  # cache size; the number of paths is unbounded because extensions can be nested
 # FHIRPath uses `value`, not a typed name such as valueString
 _VALUE: Final = re.compile(r"(%extension\.value)[A-Z]\w*", re.ASCII)
+_ALSO_ALLOWED: Final = {
+    f"{CORE}structuredefinition-fhir-type": "ElementDefinition.type",
+    f"{CORE}regex": "ElementDefinition.type",
+    f"{CORE}structuredefinition-normative-version": "Element",
+}
+"""Where the R4 definitions themselves use these extensions, contrary to their declared contexts."""
 
 
 class Contexts:
@@ -33,24 +43,50 @@ class Contexts:
         self._compiler: Final = compiler
         self._names: Final[dict[tuple[str, ...], frozenset[str]]] = {}
         self._invariants: Final[dict[tuple[str, str], Invariant]] = {}  # keyed by path and expression
+        self._selectors: Final[dict[tuple[str, str], Run]] = {}  # keyed by resource type and expression
 
-    def allow(self, structure: Structure, holder: ElementPath, examination: Examination) -> bool | None:
-        """Return whether an extension is allowed in the element at this path, or None if that cannot be
-        determined.
+    def allow(self, structure: Structure, holder: ElementPath, examination: Examination) -> bool:
+        """Return whether an extension is allowed in the element at this path.
+
+        Raises `ExpressionError` or `UndecidableError` if that depends on an expression without a result.
         """
         path = _element_names(holder, examination.scope)
         if not structure.contexts or not path:
             return True
-        kinds = {kind for kind, _expression in structure.contexts}
         names = self._context_names(path)
-        if not names or any(kind == "element" and text in names for kind, text in structure.contexts):
+        if not names or _ALSO_ALLOWED.get(structure.url) in names:
             return True
-        if "extension" in kinds:
-            around = examination.value_at(holder)
-            url = around.get("url") if isinstance(around, dict) else None
-            if any(kind == "extension" and url == _extension_url(text) for kind, text in structure.contexts):
+        for kind, text in structure.contexts:
+            if (
+                text in names
+                if kind == "element"
+                else kind == "extension" and _is_in(text, holder, examination)
+            ):
                 return True
-        return None if "fhirpath" in kinds else False
+        return any(
+            id(examination.value_at(holder)) in self._selection(text, examination)
+            for kind, text in structure.contexts
+            if kind == "fhirpath"
+        )
+
+    def _selection(self, expression: str, examination: Examination) -> frozenset[int]:
+        """Return the id() of each JSON object that an expression selects in the current resource."""
+        scope = examination.scope
+        if expression not in scope.selections:
+            types = get_type_registry(self._compiler.definitions)
+            type_ = types.at(scope.resource["resourceType"])
+            select = self._selectors.get((type_.name, expression))
+            if select is None:
+                # a path that starts with another resource type selects nothing
+                compiled = ExpressionCompiler(types, unknown=[]).compile(parse(expression), None)
+                select = self._selectors[type_.name, expression] = compiled.run
+            context = get_context(self._compiler, examination)
+            context.start = (TypedValue(type_, scope.resource),)
+            items = select(context.start, context)
+            scope.selections[expression] = frozenset(
+                id(item.content) for item in items if isinstance(item, TypedValue)
+            )
+        return scope.selections[expression]
 
     def broken_invariants(
         self, structure: Structure, extension: Any, holder: ElementPath, examination: Examination
@@ -99,7 +135,9 @@ class Contexts:
         if start is None:
             return set()
         element, type_name = start.root, path[0]
-        names = {path[0]}  # one name for each type along the path: Patient.contact.name, HumanName
+        names = self._type_names(
+            type_name
+        )  # one name for each type along the path: Patient.contact.name, HumanName
         for step in path[1:]:
             match = next(
                 (
@@ -115,12 +153,30 @@ class Contexts:
             element, type_name = match
             names = {f"{name}.{suffix}" for name in names for suffix in (element.name, step)}
             names |= {f"{name}[x]" for name in names if element.is_choice}
-            names |= {element.path, element.content_reference, type_name}
+            names |= {element.path, element.content_reference, *self._type_names(type_name)}
+        return names | {"Element"}  # definitions use Element to mean anywhere
+
+    def _type_names(self, type_name: str) -> set[str]:
+        """Return the names of a type and its base types.
+
+        Extensions that were published after R4 also use the abstract types of R5.
+        """
+        definitions = self._compiler.definitions
+        names = {type_name}
         base = definitions.type(type_name)
+        if base is not None and base.kind != "resource":
+            names.add("PrimitiveType" if base.kind == "primitive-type" else "DataType")
+        elif base is not None and is_canonical_type(base):
+            names |= {"CanonicalResource", "MetadataResource"}
         while base is not None:
             names.add(base.type)
             base = definitions.type(base.base) if base.base else None
-        return names | {"Element"}  # definitions use Element to mean anywhere
+        return names
+
+
+def is_canonical_type(structure: Structure) -> bool:
+    """Return whether resources of this type are published definitions, such as ValueSet or Questionnaire."""
+    return structure.root.children.keys() >= {"status", "publisher", "date"}
 
 
 def _element_names(path: ElementPath, scope: Scope) -> tuple[str, ...]:
@@ -135,7 +191,15 @@ def _element_names(path: ElementPath, scope: Scope) -> tuple[str, ...]:
     return (str(scope.resource.get("resourceType")), *below)
 
 
-def _extension_url(expression: str) -> str:
-    """Return the extension URL of a context: `URL` itself, or `name` for the nested form `URL#name`."""
-    url, _, name = expression.partition("#")
-    return name or url
+def _is_in(context: str, holder: ElementPath, examination: Examination) -> bool:
+    """Return whether an element is the extension `URL`, its part `URL#name`, or the value of either."""
+    steps = path_steps(holder)
+    if str(steps[-1]).startswith(("value", "_value")):
+        steps = steps[:-1]
+    for url in reversed(context.split("#")):
+        if len(steps) < 3 or steps[-2] not in {"extension", "modifierExtension"}:
+            return False
+        if value_at(examination.root, (*steps[1:], "url")) != url:
+            return False
+        steps = steps[:-2]
+    return True

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from drivers.fhir.definitions.definitions import CORE
-from drivers.fhir.definitions.structure import Structure
+from drivers.fhir.definitions.structure import Element, Structure
+from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
 from drivers.fhir.validation.examination import Examination, format_value
 from drivers.fhir.validation.extension_contexts import Contexts
 from drivers.fhir.validation.locations import ElementPath, path_steps
@@ -15,6 +16,9 @@ if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
 
 MODIFIER: Final = "modifierExtension"
+_URL_RULE: Final = "definition of Extension.url"
+_CONTRADICTIONS: Final = {(f"{CORE}hla-genotyping-results-glstring", "uri")}
+"""Parts that official R4 examples use although the extension's definition names them differently."""
 
 
 def extension_check(compiler: Compiler) -> Check:
@@ -30,9 +34,18 @@ def extension_check(compiler: Compiler) -> Check:
         url = value.get("url") if type(value) is dict else None
         if not isinstance(url, str) or ":" not in url:  # a nested extension is defined by its parent
             general.check(value, path, examination)
+            if isinstance(url, str) and url.strip() and not _may_be_nested(path):
+                examination.report((path, "url"), format_value(url), "an absolute URL", rule=_URL_RULE)
             return
+        if "|" in url:
+            examination.report((path, "url"), "a URL with |version", "the URL alone", rule=_URL_RULE)
         structure = compiler.definitions.type(url)
-        if structure is None or structure.type != "Extension":
+        if structure is not None and structure.type != "Extension":
+            general.check(value, path, examination)
+            found = f"the URL of a definition of {structure.type}"
+            examination.report((path, "url"), found, "that of an extension", rule=_URL_RULE)
+            return
+        if structure is None:
             general.check(value, path, examination)
             hint = ""
             if url.startswith(CORE):  # either HL7 published it after R4, or it is a typo
@@ -45,7 +58,7 @@ def extension_check(compiler: Compiler) -> Check:
         rules = compiler.rules(url)
         assert rules is not None
         rules.check(value, path, examination)
-        _check_nested(value, structure, path, examination)
+        _check_nested(value, structure, structure.root, path, examination)
         is_modifier = structure.root.is_modifier
         if is_modifier is not (MODIFIER in path_steps(path)[-2:]):
             expected = MODIFIER if is_modifier else "extension"
@@ -57,6 +70,13 @@ def extension_check(compiler: Compiler) -> Check:
     return check
 
 
+def _may_be_nested(path: ElementPath) -> bool:
+    """Return whether an extension is part of another extension, or its holder is unknown."""
+    holder = path_steps(path)[:-2]
+    names = [step for step in holder if isinstance(step, str)]
+    return not names or names[-1] in {"", "extension", MODIFIER}
+
+
 def _check_context(
     contexts: Contexts, structure: Structure, extension: Any, path: ElementPath, examination: Examination
 ) -> None:
@@ -66,12 +86,12 @@ def _check_context(
     if holder is None:
         return  # the extension is checked on its own, so its location is unknown
     url = structure.url
-    is_allowed = contexts.allow(structure, holder, examination)
-    if is_allowed is None:
-        examination.cannot_check(path, f"the context of {url}", "it is defined by a FHIRPath expression")
-    elif not is_allowed:
-        names = ", ".join(expression for _type, expression in structure.contexts)
-        examination.report(path, f"{url} here", f"it only in {names}", rule=f"context of {url}")
+    try:
+        if not contexts.allow(structure, holder, examination):
+            names = ", ".join(expression for _type, expression in structure.contexts)
+            examination.report(path, f"{url} here", f"it only in {names}", rule=f"context of {url}")
+    except (ExpressionError, UndecidableError) as error:
+        examination.cannot_check(path, f"the context of {url}", f"it cannot be evaluated: {error}")
     for expression, reason in contexts.broken_invariants(structure, extension, holder, examination):
         if reason:
             examination.cannot_check(path, f"contextInvariant {expression} of {url}", reason)
@@ -80,18 +100,32 @@ def _check_context(
         examination.report(path, f"{url} here", f"it only where {expression}", rule=rule)
 
 
-def _check_nested(value: Any, structure: Structure, path: ElementPath, examination: Examination) -> None:
+def _part_name(slice_: Element) -> str:
+    """Return the URL of a nested extension, as the slice that defines it fixes it."""
+    url = slice_.children.get("url")
+    profiles = (profile for type_ in slice_.types for profile in type_.profiles)
+    return str((url and (url.fixed or url.pattern)) or next(profiles, slice_.slice_name))
+
+
+def _check_nested(
+    value: Any, structure: Structure, element: Element, path: ElementPath, examination: Examination
+) -> None:
     """Check that nested extensions with relative URLs are defined by their parent extension."""
     nested = value.get("extension")
     if not isinstance(nested, list):
         return
-    below = structure.root.children["extension"].slices
-    names = [slice_.children["url"].fixed for slice_ in below if "url" in slice_.children]
+    below = element.children["extension"].slices if "extension" in element.children else ()
+    parts = {_part_name(slice_): slice_ for slice_ in below}
+    names = list(parts)
     for index, child in enumerate(nested):
         url = child.get("url") if isinstance(child, dict) else None
-        if isinstance(url, str) and ":" not in url and url not in names:
+        if not isinstance(url, str) or ":" in url:
+            continue
+        if url in parts:
+            _check_nested(child, structure, parts[url], ((path, "extension"), index), examination)
+        else:
             expected = f"one of {', '.join(names)}" if names else "no nested extension"
             at = (((path, "extension"), index), "url")
             rule = f"closed slicing of Extension.extension in {structure.url}"
-            is_warning = True  # an official example violates this rule
+            is_warning = (structure.url, url) in _CONTRADICTIONS
             examination.report(at, format_value(url), expected, rule=rule, is_warning=is_warning)

@@ -3,57 +3,117 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 LITERAL: Final = re.compile(
-    r"(?P<base>(?:https?|HTTPS?)://\S+/)?(?P<type>[A-Z]\w+)/[A-Za-z0-9.-]{1,64}(?:/_history/[A-Za-z0-9.-]{1,64})?",
+    r"(?P<base>(?:https?|HTTPS?)://\S+/)?(?P<type>[A-Z]\w+)/(?P<id>[A-Za-z0-9.-]{1,64})"
+    r"(?:/_history/(?P<version>[A-Za-z0-9.-]{1,64}))?",
     re.ASCII,
 )
 """A reference URL that includes the resource type. FHIR R4, "References", "Literal References"."""
 
+_PARAMETER_URL: Final = "http://hl7.org/fhir/StructureDefinition/parameters-fullUrl"
+
+
+def objects_in(values: Any) -> Iterator[tuple[int, Mapping[str, Any]]]:
+    """Yield the index and value of each JSON object in a list. Any other value yields nothing."""
+    for index, item in enumerate(values if isinstance(values, list) else ()):
+        if isinstance(item, dict):
+            yield index, item
+
 
 class Entries:
-    """The resources of a Bundle, indexed by fullUrl."""
+    """The resources of a Bundle or of Parameters, indexed by URL and version.
 
-    def __init__(self, bundle: Mapping[str, Any]) -> None:
-        self._by_url: Final[dict[str, Mapping[str, Any]]] = {}
+    FHIR R4, "Bundle", "Resolving references in Bundles".
+    """
+
+    def __init__(self, holder: Mapping[str, Any]) -> None:
+        self.holder: Final = holder
+        self.is_bundle: Final = holder.get("resourceType") == "Bundle"
+        self.anchors: frozenset[str] | None = None  # targets of narrative links, collected on first use
+        # keyed by URL and version; "" lists all versions, and None the resources without a version
+        self._by_url: Final[dict[tuple[str, str | None], list[Mapping[str, Any]]]] = {}
         self._urls: Final[dict[int, str]] = {}  # keyed by the id() of each resource
-        entries = bundle.get("entry")
-        for entry in entries if isinstance(entries, list) else ():
-            url = entry.get("fullUrl") if isinstance(entry, dict) else None
-            resource = entry.get("resource") if isinstance(entry, dict) else None
-            if isinstance(url, str) and isinstance(resource, dict):
-                self._by_url.setdefault(url, resource)
-                self._urls[id(resource)] = url
+        self._names: Final[set[str]] = set()  # such as Patient/1
+        for url, resource in _bundle_entries(holder) if self.is_bundle else _parameter_entries(holder):
+            meta = resource.get("meta")
+            version = meta.get("versionId") if isinstance(meta, dict) else None
+            self._names.add(_name(resource))
+            self._urls[id(resource)] = url
+            for key in ("", version if version and isinstance(version, str) else None) if url else ():
+                self._by_url.setdefault((url, key), []).append(resource)
 
     def url_of(self, resource: Any) -> str | None:
-        """Return the fullUrl of a resource, or None if it is not an entry."""
+        """Return the fullUrl of a resource: empty if it has none, and None if it is not an entry."""
         return self._urls.get(id(resource))
 
-    def find(self, reference: str, url: str) -> Mapping[str, Any] | None:
-        """Resolve a reference from the entry with the fullUrl `url`.
+    def has_name(self, name: str) -> bool:
+        """Return whether an entry has this type and id, such as Patient/1, whatever its fullUrl."""
+        return name in self._names
 
-        A relative reference uses that entry's base URL.
+    def matches(self, reference: str, url: str) -> Sequence[Mapping[str, Any]]:
+        """Return the resources that a reference can mean in the entry with the fullUrl `url`.
+
+        A relative reference uses that entry's base URL. A version is compared with `meta.versionId`.
         """
-        reference = reference.partition("/_history/")[0]
-        target = self._by_url.get(reference)
-        if target is None and ":" not in reference:
+        address, _, version = reference.partition("/_history/")
+        if ":" not in address and (address, "") not in self._by_url:
             entry = LITERAL.fullmatch(url)
-            if entry is not None and entry["base"]:
-                target = self._by_url.get(entry["base"] + reference)
-        return target
+            if entry is None or not entry["base"]:
+                return ()
+            address = entry["base"] + address
+        return self._by_url.get((address, version)) or self._by_url.get((address, None), ())
+
+    def find(self, reference: str, url: str) -> Mapping[str, Any] | None:
+        """Return the first result of `matches`, or None."""
+        return next(iter(self.matches(reference, url)), None)
 
 
-def index_entries(resource: Mapping[str, Any]) -> Entries | None:
-    """Return the entry index of a Bundle, or None for any other resource."""
-    return Entries(resource) if resource.get("resourceType") == "Bundle" else None
+def _name(resource: Mapping[str, Any]) -> str:
+    type_, id_ = resource.get("resourceType"), resource.get("id")
+    return f"{type_}/{id_}" if isinstance(type_, str) and isinstance(id_, str) else ""
+
+
+def _bundle_entries(bundle: Mapping[str, Any]) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    for _index, entry in objects_in(bundle.get("entry")):
+        url, resource = entry.get("fullUrl"), entry.get("resource")
+        if isinstance(resource, dict):
+            yield (url if isinstance(url, str) else ""), resource
+
+
+def _parameter_entries(parameters: Mapping[str, Any]) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    """Yield the resources of all parameters and parts, by their parameters-fullUrl or else as Type/id."""
+    waiting = [parameter for _index, parameter in objects_in(parameters.get("parameter"))]
+    for parameter in waiting:
+        waiting += [part for _index, part in objects_in(parameter.get("part"))]
+        resource = parameter.get("resource")
+        if isinstance(resource, dict):
+            urls = (
+                extension.get("valueUri")
+                for _index, extension in objects_in(parameter.get("extension"))
+                if extension.get("url") == _PARAMETER_URL
+            )
+            yield next((url for url in urls if isinstance(url, str)), _name(resource)), resource
+
+
+def index_entries(resource: Mapping[str, Any], outer: Entries | None = None) -> Entries | None:
+    """Return the entries against which the references in a resource resolve.
+
+    A Bundle has its own. So do Parameters, unless they are inside a Bundle, whose index is `outer`.
+    """
+    name = resource.get("resourceType")
+    return Entries(resource) if name == "Bundle" or (name == "Parameters" and outer is None) else outer
 
 
 class Scope:
     """The surroundings of one resource, used to resolve its references."""
 
-    __slots__ = ("_contained", "_outer", "container", "context", "entries", "levels", "resource", "url")
+    __slots__ = (
+        "_contained", "_outer", "anchors", "container", "context", "entries", "levels", "resource",
+        "selections", "url",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -75,8 +135,16 @@ class Scope:
         self.url: Final[str] = url if outer is None else outer.url
         self.levels: Final = levels
         self.context: Any = None  # FHIRPath context, created by the first invariant
+        self.anchors: frozenset[str] | None = None  # targets of narrative links, collected on first use
+        # for each FHIRPath extension context, the id() of the elements that it selects
+        self.selections: Final[dict[str, frozenset[int]]] = {}
         self._outer: Final = outer
         self._contained: dict[Any, Mapping[str, Any]] | None = None
+
+    @property
+    def outermost(self) -> Scope:
+        """The scope of the container."""
+        return self if self._outer is None else self._outer.outermost
 
     def contained(self) -> Mapping[Any, Mapping[str, Any]]:
         """Return the contained resources of the container, by id."""
@@ -108,4 +176,4 @@ class Scope:
         if value is self.resource or (isinstance(id_, str) and self.contained().get(id_) is value):
             return Scope(value, outer=self if self._outer is None else self._outer)
         url = None if self.entries is None else self.entries.url_of(value)
-        return self if url is None else Scope(value, entries=index_entries(value) or self.entries, url=url)
+        return self if url is None else Scope(value, entries=index_entries(value, self.entries), url=url)

@@ -8,11 +8,14 @@ from typing import Any, Final
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import LEVELS_MAX
 from drivers.fhir.resource_types import RESOURCE_TYPES
-from drivers.fhir.validation.bundles import check_contained, check_entries, check_included
-from drivers.fhir.validation.compiler import RESOURCES, Compiler
+from drivers.fhir.validation.bundles import check_bundle, check_contained
+from drivers.fhir.validation.compiler import Compiler
 from drivers.fhir.validation.conformance import Conformance
+from drivers.fhir.validation.differentials import check_differential
 from drivers.fhir.validation.examination import Examination, Probe, TooManyFindingsError, format_value
 from drivers.fhir.validation.locations import ElementPath, path_depth
+from drivers.fhir.validation.nested_resources import RESOURCES
+from drivers.fhir.validation.objects import ObjectRules
 from drivers.fhir.validation.scope import Scope, index_entries
 
 
@@ -32,6 +35,8 @@ class Validator:
             if structure is None:
                 raise ValueError(f"no package contains the profile {url}")
             self._profiles.setdefault(structure.type, []).append(url)
+        for type_name, url in self.definitions.global_profiles():
+            self._profiles.setdefault(type_name, []).append(url)
 
     def examine(self, resource: Mapping[str, Any]) -> Examination:
         """Validate a resource and return the examination with all its findings."""
@@ -51,8 +56,8 @@ class Validator:
         """Return whether a resource or element conforms to a profile, or None if that cannot
         be determined.
         """
-        structure, rules = self.definitions.type(profile), self._compiler.rules(profile)
-        if structure is None or rules is None:
+        structure, check = self.definitions.type(profile), self._compiler.profile_check(profile)
+        if structure is None or check is None:
             return None
         conformance = examination.conformance
         type_name = value.get("resourceType", "") if isinstance(value, dict) else ""
@@ -62,7 +67,7 @@ class Validator:
         def examine() -> bool:
             probe = Probe(value, self, examination.scope.for_value(value), conformance)
             try:
-                rules.check(value, (None, str(type_name)), probe)
+                check(value, (None, str(type_name)), probe)
             except TooManyFindingsError:
                 return False
             conformance.remember_unchecked(value, probe)
@@ -71,9 +76,18 @@ class Validator:
         return conformance.get_or_check((id(value), profile), examine)
 
     def check_resource(
-        self, value: Any, path: ElementPath, examination: Examination, profiles: Sequence[str] = ()
+        self,
+        value: Any,
+        path: ElementPath,
+        examination: Examination,
+        profiles: Sequence[str] = (),
+        *,
+        base_rules: ObjectRules | None = None,
     ) -> None:
-        """Check a top-level or nested resource."""
+        """Check a top-level or nested resource.
+
+        `base_rules` replace the rules of its type, if the profile of the outer resource constrains it.
+        """
         if type(value) is not dict:
             examination.report_shape(path, value, "a resource", rule="type Resource")
             return
@@ -84,15 +98,20 @@ class Validator:
         levels = path_depth(path)
         outer = examination.scope
         examination.scope = _scope_of(value, path, levels, examination)
-        for url in self._applicable_profiles(value, name, path, examination, profiles) or (name,):
+        errors_before = examination.shape_errors
+        urls = self._applicable_profiles(value, name, path, examination, profiles)
+        if base_rules is not None:
+            base_rules.check(value, path, examination)
+        for url in urls or (() if base_rules else (name,)):
             rules = self._compiler.rules(url)
             assert rules is not None
             rules.check(value, path, examination)
+        if name == "StructureDefinition" and errors_before == examination.shape_errors:
+            check_differential(value, path, examination)
         if "contained" in value:
             check_contained(value, path, examination)
         if name == "Bundle":
-            check_entries(value, path, examination)
-            check_included(value, path, examination)
+            check_bundle(value, path, examination)
         examination.scope = outer
 
     def _applicable_profiles(
@@ -140,7 +159,9 @@ def _scope_of(value: Mapping[str, Any], path: ElementPath, levels: int, examinat
         return Scope(value, outer=outer, levels=levels)
     entry = examination.value_at(parent)
     url = entry.get("fullUrl") if isinstance(entry, dict) else None
-    entries = index_entries(value) or outer.entries
+    if outer.resource.get("resourceType") == "Parameters":  # its own URL, or that of the Parameters
+        url = (outer.entries and outer.entries.url_of(value)) or outer.url
+    entries = index_entries(value, outer.entries)
     return Scope(value, entries=entries, url=url if isinstance(url, str) else "", levels=levels)
 
 
