@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Any, ClassVar, Final, Generic, Literal, NamedTuple, TypeVar
+from typing import Annotated, ClassVar, Final, Generic, Literal, NamedTuple, TypeVar
 
 import msgspec
-from pydantic import Field, PlainValidator, WithJsonSchema
+from pydantic import Field
 
+from gateway.config.document_edits import EditStep, LookupTables
+from gateway.config.document_edits import Texts as Texts  # noqa: PLC0414 - plug-ins import it from here
 from gateway.config.documents import DocumentMap
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Model
 from gateway.config.models import TimeZone
 from gateway.config.patients import PatientsSection
 from gateway.config.proxy import HttpProxy
-from gateway.config.scalars import format_value
-from gateway.config.values import Size, fault
+from gateway.config.values import Size
 from gateway.core.document_envelope import SENDER_ADDRESS
 
 ANY_FILE: Final = "file"
@@ -24,23 +27,6 @@ UPLINK: Final = "uplink"
 """The `driver` value of a source or destination that is an uplink."""
 PATIENTS: Final = "patients"
 """Name and `driver` of the destination that tracks patient locations from ADT messages."""
-
-
-def _texts(value: object) -> tuple[str, ...]:
-    if isinstance(value, str):
-        return (value,)
-    if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
-        return tuple(value)
-    raise fault(format_value(value), "a string, or a list of strings (quote a number to make it a string)")
-
-
-Texts = Annotated[
-    Any,  # tuple[str, ...]; `_texts` converts both forms to it
-    PlainValidator(_texts),
-    WithJsonSchema(
-        {"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}, "minItems": 1}]}
-    ),
-]
 
 
 class ProbeTarget(NamedTuple):
@@ -162,6 +148,32 @@ class DocumentRoute(Model):
         description="Name of a map whose output is sent instead of the document. Documents that the map does "
         "not apply to do not take this route.",
     )
+    edit: list[EditStep] | None = Field(
+        None,
+        min_length=1,
+        description="Steps that change fields of the document before it is sent. Everything else stays as "
+        "it is, and so does the stored original.",
+    )
+
+    @property
+    def edit_id(self) -> str:
+        """A digest that identifies the steps of `edit`, or an empty string if there are none."""
+        if not self.edit:
+            return ""
+        steps = [step.model_dump(by_alias=True, exclude_defaults=True) for step in self.edit]
+        return hashlib.sha256(json.dumps(steps).encode()).hexdigest()[:16]
+
+    def carried_sources(self, sources: Mapping[str, EndpointSpec[SourceModel]]) -> list[str]:
+        """Return the names of the sources whose documents can take this route."""
+        return [
+            name
+            for name, source in sources.items()
+            if name in (self.sources or (name,)) and source.model.type in (self.type or (source.model.type,))
+        ]
+
+    def carried_types(self, sources: Mapping[str, EndpointSpec[SourceModel]]) -> list[str]:
+        """Return the types of the documents that can take this route."""
+        return sorted({sources[name].model.type for name in self.carried_sources(sources)})
 
 
 EndpointModel = TypeVar("EndpointModel", bound=RouteEndpoint)
@@ -185,6 +197,7 @@ class DocumentsSpec(msgspec.Struct, frozen=True, kw_only=True):
     destinations: dict[str, EndpointSpec[DestinationModel]]
     routes: tuple[DocumentRoute, ...]
     maps: dict[str, DocumentMap] = {}  # the maps that routes refer to, by name
+    tables: LookupTables = {}  # the tables that edits refer to
     gateway: str = ""  # gateway name, which maps can include in their output
     site: str = ""
     patients: PatientsSection | None = None

@@ -42,6 +42,7 @@ from gateway.core.document_paths import compile_field_path
 from gateway.core.errors import split_found_expected
 from gateway.core.orders import OrderKind
 from gateway.core.patients import AdmissionKind
+from gateway.features.documents.edit_checks import check_edits, read_tables, table_files
 from gateway.features.documents.envelope_checks import envelope_errors
 from gateway.features.documents.quality_warnings import warn_of_missing_quality
 
@@ -105,7 +106,7 @@ class DocumentsSection(Model):
 
 
 def custom_maps(node: Node, directory: Path, kinds: Kinds) -> list[Path]:
-    """Return the files of the site's custom maps that routes refer to, even if the section has errors."""
+    """Return the files of the site's maps and lookup tables that routes refer to, despite any errors."""
     routes = node.items.get("routes") if isinstance(node, Mapping) else None
     names = [
         name.value
@@ -114,7 +115,7 @@ def custom_maps(node: Node, directory: Path, kinds: Kinds) -> list[Path]:
         and isinstance(name := route.items.get("map"), Scalar)
         and isinstance(name.value, str)
     ]
-    return DocumentMaps(directory, kinds.maps).site_files(dict.fromkeys(names))
+    return DocumentMaps(directory, kinds.maps).site_files(dict.fromkeys(names)) + table_files(node, directory)
 
 
 def read_documents(reading: Reading) -> DocumentsSpec | None:
@@ -123,6 +124,7 @@ def read_documents(reading: Reading) -> DocumentsSpec | None:
     spec = None if is_null(host.root.items[reading.key]) else _spec_of(reading)
     if spec is None:
         return None
+    check_edits(reading, spec)
     warn_of_missing_quality(spec, host.publish, host.root.items.get("publish"), reading.faults)
     reading.result.uplinks.update(spec.destinations)
     files = reading.result.files
@@ -181,6 +183,7 @@ def _spec_of(reading: Reading) -> DocumentsSpec | None:
         destinations=destinations,
         routes=routes,
         maps={document_map.path.stem: document_map for document_map in route_maps.values()},
+        tables=read_tables(reading, section.routes),
         gateway="" if host.gateway is None else host.gateway.name,
         site=host.topics.names.get("site", ""),
         patients=section.patients,
@@ -299,19 +302,13 @@ def _map(
         errors.add((position, f"no map '{name}'", choice(name, maps.paths)))
         return None
     document_map = maps.load(name, errors)
-    types = _types_of(route, sources)
+    types = route.carried_types(sources)
     if document_map is not None and types and document_map.read.type not in types:
         expected = f"a source with `type: {document_map.read.type}`"
         if readable := [type_ for type_ in types if type_ != ANY_FILE]:
             expected = f"a map for documents of type {format_choices(readable)}, or {expected}"
         errors.add((position, f"'{name}', which reads documents of type {document_map.read.type}", expected))
     return document_map
-
-
-def _types_of(route: DocumentRoute, sources: dict[str, EndpointSpec[SourceModel]]) -> list[str]:
-    """Return the document types that can take this route."""
-    seen = {source.model.type for name, source in sources.items() if name in (route.sources or sources)}
-    return [type_ for type_ in sorted(seen) if type_ in (route.type or seen)]
 
 
 def _read_endpoints(
@@ -441,7 +438,7 @@ def _where_errors(
                 f"unknown type '{type_}'",
                 choice(type_, known_types),
             )
-    types = [type_ for type_ in _types_of(route, sources) if type_ in known_types]
+    types = [type_ for type_ in route.carried_types(sources) if type_ in known_types]
     for path in route.where:
         position = locate(node, (*route_path, "where", path), node.place)
         if path in ENVELOPE_PATHS:

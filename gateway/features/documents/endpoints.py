@@ -14,6 +14,7 @@ from gateway.config.document_models import PATIENTS, UPLINK, DestinationModel, E
 from gateway.core.document import Document
 from gateway.core.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.document_transport import (
+    ArchivedContent,
     ArchivedDocument,
     DocumentDestination,
     DocumentIntake,
@@ -29,6 +30,7 @@ from gateway.core.poison import isolated
 from gateway.disk.record import Position
 from gateway.features.documents.acknowledgements import apply_acknowledgement
 from gateway.features.documents.api import DocumentRefusal
+from gateway.features.documents.edited_delivery import EditedDelivery
 from gateway.features.documents.fields import FieldReader, sanitise_label
 from gateway.features.documents.queue import Delivery
 from gateway.features.documents.records import TAKEN_OVER, StoredDocument, id_text, parse_id
@@ -188,13 +190,21 @@ class RunningSource:
 
     def content(self, document: str, *, by: str = "") -> Iterator[bytes]:
         """Implement `DocumentArchive.content`: audit the access and return the document's chunks."""
+        content = self.locate(document, by=by)
+        if content is None:
+            raise StorageError(f"document {document} no longer exists")
+        return content.chunks()
+
+    def locate(self, document: str, *, by: str) -> ArchivedContent | None:
+        """Implement `RandomAccessArchive.locate`: audit the access and return the document's content."""
         epoch, number = parse_id(document)
         stored = next(self._service.documents(after=(epoch, number - 1)), None)
         if stored is None or stored.position != (epoch, number):
-            raise StorageError(f"document {document} no longer exists")
+            return None
         store, _ = self._service.require_open()
         self._service.trail.read(stored.position, source=self.spec.name, by=by)
-        return store.spool.chunks(stored.document)
+        spool = store.spool
+        return ArchivedContent(partial(spool.chunks, stored.document), spool.path_of(stored.document))
 
     def record_search(self, field_paths: Sequence[str], *, by: str) -> None:
         """Implement `DocumentArchive.record_search`: record a search in the audit log."""
@@ -317,6 +327,14 @@ class RunningDestination:
             else load_destination_factory(spec.driver)(spec.model)
         )
         self._service: Final = service
+        self._editing: Final = EditedDelivery(
+            spec.name, self.transport, lambda: translations.edits, at_once=spec.model.at_once()
+        )
+
+    def close(self) -> None:
+        """Close the driver and the worker thread. Call this after `run` has ended."""
+        self.transport.close()
+        self._editing.close()
 
     async def run(self) -> None:
         """Deliver until cancelled."""
@@ -335,22 +353,23 @@ class RunningDestination:
     async def _order_keys(self, transport: OrderedDestination, delivery: Delivery) -> OrderKeys:
         translation = delivery.stored.translations.get(self.spec.name)
         try:
-            if translation is None:
-                return await transport.order_keys(self._outgoing(delivery))
+            edited = partial(self._editing.edited, delivery.stored)
+            if translation is None or not translation.has_map:
+                return await transport.order_keys(await edited(self._outgoing(delivery)))
             parts = (await self._translate_delivery(delivery, translation)).unsent
-            return frozenset().union(*[await transport.order_keys(part) for part in parts])
+            return frozenset().union(*[await transport.order_keys(await edited(part)) for part in parts])
         except (ValueError, StorageError):  # `_send` fails in the same way, and the document is dead-lettered
             return frozenset()
 
     async def _send(self, delivery: Delivery) -> str | None:
         translation = delivery.stored.translations.get(self.spec.name)
-        if translation is None:
-            return await self.transport.send(self._outgoing(delivery))
+        if translation is None or not translation.has_map:
+            return await self._editing.send(delivery.stored, self._outgoing(delivery))
         try:
             partial_delivery = await self._translate_delivery(delivery, translation)
         except ValueError as error:
             return str(error)
-        return await partial_delivery.send(self.transport)
+        return await partial_delivery.send(partial(self._editing.send, delivery.stored))
 
     def _outgoing(self, delivery: Delivery) -> OutgoingDocument:
         stored, store = delivery.stored, self._service.require_open()[0]

@@ -15,12 +15,13 @@ from gateway.disk.record import Position
 from gateway.features.documents.catalogue import DocumentCatalogue
 from gateway.features.documents.queue import Delivery, DocumentQueue
 from gateway.features.documents.records import LANE, REFUSED, StoredDocument, id_text
+from gateway.features.documents.route_edits import EDIT_REMOVED
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.search import DocumentMatch, DocumentQuery, ReadFields, matching
 from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.spool import Spool
 from gateway.features.documents.store import DocumentStore
-from gateway.features.documents.translation import Translation
+from gateway.features.documents.translation import NO_MAP, Translation
 
 T = TypeVar("T")
 
@@ -222,7 +223,27 @@ class DocumentOperations:
     async def retry(self, name: str, ids: tuple[Position, ...] = ()) -> int:
         """Resend the dead-lettered documents in `ids`, or all of them if it is empty. Return the count."""
         return await self._for_each_dead_letter(
-            name, ids, lambda store, aside, delivery: store.move(aside, delivery, name)
+            name,
+            ids,
+            lambda store, aside, delivery: store.move(aside, delivery, name),
+            prepare=lambda delivery: self._with_current_edit(delivery, name),
+        )
+
+    def _with_current_edit(self, delivery: Delivery, name: str) -> Delivery:
+        """Return a dead letter whose record names the edit of its current route. Blocks.
+
+        The edit is dropped only if the operator was told so, in the reason of the dead letter.
+        """
+        stored, is_released = delivery.stored, delivery.stored.note.endswith(EDIT_REMOVED)
+        if not is_released and not self._service.has_edits(name):
+            return delivery
+        current = self._translate(stored, name)
+        if current is None or not (current.is_edited or (is_released and current.has_original)):
+            return delivery
+        queued = stored.translations.get(name) or Translation(maps=(NO_MAP,))
+        translations = {name: queued.with_edit(current.edit)}
+        return msgspec.structs.replace(
+            delivery, stored=msgspec.structs.replace(stored, translations=translations)
         )
 
     async def delete(self, name: str, ids: tuple[Position, ...] = ()) -> int:
@@ -258,6 +279,8 @@ class DocumentOperations:
         name: str,
         ids: tuple[Position, ...],
         action: Callable[[DocumentStore, DocumentQueue, Delivery], Receipt],
+        *,
+        prepare: Callable[[Delivery], Delivery] = lambda delivery: delivery,
     ) -> int:
         self._queue(name)
         store, _ = self._service.require_open()
@@ -267,7 +290,7 @@ class DocumentOperations:
         await wait_committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
         end = store.journal.end(LANE)  # do not resend documents that are rejected again in the meantime
         existing = takewhile(lambda delivery: delivery.stored.position <= end, dead_letters.each_waiting())
-        chosen = (delivery for delivery in existing if not ids or delivery.stored.id in ids)
+        chosen = (prepare(delivery) for delivery in existing if not ids or delivery.stored.id in ids)
         missing, count = set(ids), 0
         while chunk := await self._service.finder.run(lambda: list(islice(chosen, _CHUNK))):
             for delivery in chunk:

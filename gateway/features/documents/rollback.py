@@ -48,9 +48,10 @@ class Routed(msgspec.Struct, frozen=True, kw_only=True):
         """Return a digest of each destination's routes. Their patterns may be patient data."""
         hashes = {destination.name: hashlib.sha256() for destination in self.destinations}
         for route in self.routes:
-            hashes[route.to[0]].update(
-                msgspec.json.encode(msgspec.structs.replace(route, to=()), order="sorted")
-            )
+            fields = msgspec.structs.asdict(route) | {"to": ()}
+            if not route.edit:  # stored digests of routes without an edit stay valid
+                del fields["edit"]
+            hashes[route.to[0]].update(msgspec.json.encode(fields, order="sorted"))
         return {name: digest.hexdigest() for name, digest in hashes.items()}
 
 

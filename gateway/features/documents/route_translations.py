@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -15,37 +15,46 @@ from gateway.config.document_models import DocumentsSpec
 from gateway.core.document import Document, DocumentKind, DocumentTooLargeError
 from gateway.core.document_transport import (
     ConfirmationFollows,
-    DocumentDestination,
     OutgoingDocument,
 )
 from gateway.core.patients import AssignedPatients
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.records import StoredDocument, id_text
+from gateway.features.documents.route_edits import RouteEdits
 from gateway.features.documents.source_zones import SourceZones
-from gateway.features.documents.translation import Translation, inapplicable_maps, translate_document
+from gateway.features.documents.translation import (
+    Translation,
+    inapplicable_maps,
+    join_chunks,
+    translate_document,
+)
 from gateway.pipeline.plan.documents import document_translator
 from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessage
 
+_NO_ROUTES: Final = DocumentsSpec(keep_ns=0, max_bytes=0, sources={}, destinations={}, routes=())
+
 
 class DocumentTranslations:
-    """The translators of the current configuration. `use` replaces them when the configuration changes."""
+    """The maps and edits of the current configuration. `use` replaces them when the configuration changes."""
 
     def __init__(self, types: Mapping[str, DocumentKind]) -> None:
         """`types` has the parser of each document type."""
         self._types: Final = types
         self._translators: dict[str, DocumentTranslator] = {}
         self._zones = SourceZones({})
+        self.edits = RouteEdits(_NO_ROUTES, types)
         self._worker: Worker | None = None  # None until the first translation
 
     def __bool__(self) -> bool:
         return bool(self._translators)
 
     def use(self, section: DocumentsSpec, patients: AssignedPatients | None) -> None:
-        """Switch to the maps that this section's routes name.
+        """Switch to the maps and edits of this section's routes.
 
         `patients` has the assignment of devices to patients.
         """
         self._zones = SourceZones(section.sources)
+        self.edits = RouteEdits(section, self._types)
         self._translators = {
             name: document_translator(
                 document_map,
@@ -119,14 +128,8 @@ class DocumentTranslations:
         *,
         needs_topic: bool,
     ) -> dict[int, OutgoingDocument]:
-        def load(most: int) -> bytes:
-            parts, size = [], 0
-            for chunk in chunks():
-                parts.append(chunk)
-                size += len(chunk)
-                if most and size >= most:
-                    break
-            return b"".join(parts)  # unlike other copies, a large join releases the GIL
+        def load(bytes_min: int) -> bytes:
+            return join_chunks(chunks(), bytes_min)
 
         zone = self._zones.for_source(stored.source)
         messages = translate_document(
@@ -177,8 +180,8 @@ class PartialDelivery:
         # waiting parts whose confirmation is pending
         self._unconfirmed: Final[dict[int, ConfirmationFollows]] = {}
 
-    async def send(self, transport: DocumentDestination) -> str | None:
-        """Send all remaining parts, like `DocumentDestination.send`.
+    async def send(self, send: Callable[[OutgoingDocument], Awaitable[str | None]]) -> str | None:
+        """Send all remaining parts with `send`, and return or raise like `DocumentDestination.send`.
 
         A rejected part does not stop the others.
         """
@@ -191,9 +194,7 @@ class PartialDelivery:
             may_be_repeated = number in self._tried
             self._tried.add(number)
             try:
-                rejection = await transport.send(
-                    msgspec.structs.replace(part, may_be_repeated=may_be_repeated)
-                )
+                rejection = await send(msgspec.structs.replace(part, may_be_repeated=may_be_repeated))
             except CancelledAfterStoring:
                 stored = {
                     number,

@@ -351,6 +351,10 @@ class DocumentService:
         """Return what the current routes would send to each destination. Safe on any thread."""
         return self._routes.destinations(type_, fields, source=source, unfit=unfit)
 
+    def has_edits(self, name: str) -> bool:
+        """Return whether any current route to a destination has an edit. Safe on any thread."""
+        return self._routes.has_edits(name)
+
     def translation(
         self, stored: StoredDocument, name: str, fields: Mapping[str, str], *, unfit: Collection[str]
     ) -> Translation | None:

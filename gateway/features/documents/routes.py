@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
 
+from gateway.config.document_models import DocumentRoute, DocumentsSpec
 from gateway.core.document_paths import DocumentFilter
 from gateway.core.errors import ConfigError
 from gateway.core.pattern import Where
@@ -20,6 +21,40 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     sources: tuple[str, ...] = ()  # source names; empty for all
     where: Mapping[str, tuple[str, ...]] = {}  # field path → patterns; every listed field must match
     map: str = NO_MAP  # the map whose output is sent
+    edit: str = ""  # the `DocumentRoute.edit_id`
+
+    def admits(self, type_: str, source: str) -> bool:
+        """Return whether documents of this type and source take the route, if they match `where`."""
+        return _selector(self).matches({"type": type_, "source": source})
+
+
+def _selector(route: Route) -> Where:
+    criteria = {"type": route.types, "source": route.sources}
+    return Where([(name, patterns) for name, patterns in criteria.items() if patterns])
+
+
+def routes_of(section: DocumentsSpec) -> list[Route]:
+    """Return the routes of a section, each with one destination."""
+    return [
+        Route(
+            to=(name,),
+            types=route.type or (),
+            sources=route.sources or (),
+            where=where_of(section, route, name),
+            map=route.map or NO_MAP,
+            edit=route.edit_id,
+        )
+        for route in section.routes
+        for name in route.to
+    ]
+
+
+def where_of(section: DocumentsSpec, route: DocumentRoute, destination: str) -> dict[str, tuple[str, ...]]:
+    """Return a route's `where`, merged with the fields that a destination requires."""
+    required = section.destinations[destination].model.required_fields()
+    return {
+        path: (*route.where.get(path, ()), *required.get(path, ())) for path in {**route.where, **required}
+    }
 
 
 class Routes:
@@ -39,14 +74,16 @@ class Routes:
                     raise ConfigError(
                         f"route {number}: found destination {name!r}, expected one of: {listed}"
                     )
-            criteria = {"type": route.types, "source": route.sources}
-            selector = Where([(name, patterns) for name, patterns in criteria.items() if patterns])
-            self._routes.append((selector, DocumentFilter(route.where), route))
+            self._routes.append((_selector(route), DocumentFilter(route.where), route))
 
     def accepts_unmapped(self, name: str) -> bool:
         """Return whether a destination receives unmapped documents, rather than only the output of maps."""
         maps = [route.map for _about, _filter, route in self._routes if name in route.to]
         return not maps or NO_MAP in maps
+
+    def has_edits(self, name: str) -> bool:
+        """Return whether any route to a destination has an edit."""
+        return any(route.edit for _about, _filter, route in self._routes if name in route.to)
 
     def destinations(
         self, type_: str, fields: Mapping[str, str], *, source: str = "", unfit: Collection[str] = ()
@@ -56,11 +93,17 @@ class Routes:
         `unfit` lists maps that do not apply to the document.
         """
         maps_by_destination: dict[str, dict[str, None]] = {}
+        edits: dict[str, str] = {}
         for selector, field_filter, route in self._routes:
             is_match = selector.matches({"type": type_, "source": source}) and field_filter.matches(fields)
             if is_match and route.map not in unfit:
                 for name in route.to:
                     maps_by_destination.setdefault(name, {})[route.map] = None
-        return {
+                    if route.edit:
+                        edits[name] = route.edit
+        translations = {
             name: Translation(maps=tuple(maps_by_destination[name])) for name in sorted(maps_by_destination)
         }
+        for name, edit in edits.items():
+            translations[name] = translations[name].with_edit(edit)
+        return translations

@@ -31,6 +31,7 @@ from gateway.features.documents.api import (
     ContentRequest,
     DocumentContent,
     DocumentPage,
+    DocumentPreview,
     DocumentRequest,
     DocumentsDone,
     DocumentSourceView,
@@ -46,11 +47,10 @@ from gateway.features.documents.requests import DocumentRequests
 from gateway.features.documents.rollback import DocumentRollback, Routed, StoredRouter, journal_to_import
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.router import DocumentService
-from gateway.features.documents.routes import Route
+from gateway.features.documents.routes import routes_of
 from gateway.features.documents.search import DocumentQuery
 from gateway.features.documents.store import Destination, DocumentSettings
 from gateway.features.documents.transfer_audit import AuditTrail
-from gateway.features.documents.translation import NO_MAP
 from gateway.features.documents.views import queue_view, warnings_of
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 
@@ -111,7 +111,7 @@ class Documents(Service[DocumentsSpec]):
             settings=DocumentSettings(keep_ns=section.keep_ns, max_bytes=section.max_bytes),
             trail=self._trail,
         )
-        await service.start(_destinations(section), _routes(section))
+        await service.start(_destinations(section), routes_of(section))
         self._service = service
         self._requests = DocumentRequests(
             service,
@@ -149,14 +149,14 @@ class Documents(Service[DocumentsSpec]):
         for name in self._destinations.keys() - section.destinations.keys():
             await self._stop_destination(name)
         async with self._rollback.switching(service, self._build_routing(section)):
-            service.reload(_destinations(section), _routes(section))
+            service.reload(_destinations(section), routes_of(section))
             service.require_open()[0].set_limits(keep_ns=section.keep_ns, max_bytes=section.max_bytes)
             self._translations.use(section, self._patients.register)
             await self._activate(section, *created)
         return True
 
     def _build_routing(self, section: DocumentsSpec) -> Routed:
-        routes = _routes(section)
+        routes = routes_of(section)
         router = StoredRouter(section, routes, self._types, places=partial(_field_paths, section))
         return Routed(destinations=_destinations(section), routes=routes, route=router.route)
 
@@ -220,6 +220,10 @@ class Documents(Service[DocumentsSpec]):
     async def original(self, request: ContentRequest, *, may_look: bool, begin: int = 0) -> tuple[bytes, int]:
         """Return a chunk of a document's raw bytes. See `DocumentRequests.original`."""
         return await self._require_requests().original(request, may_look=may_look, begin=begin)
+
+    async def preview(self, request: ContentRequest, *, may_look: bool) -> DocumentPreview:
+        """Return the fields that edits change in a document. See `DocumentRequests.preview`."""
+        return await self._require_requests().preview(request, may_look=may_look)
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
         """Execute a queue action. See `DocumentRequests.execute`."""
@@ -288,7 +292,7 @@ class Documents(Service[DocumentsSpec]):
 
     async def _stop_destination(self, name: str) -> None:
         await self._supervisor.stop(f"{TASK} to {name}", timeout_s=STOP_TIMEOUT_S)
-        self._destinations.pop(name).transport.close()
+        self._destinations.pop(name).close()
 
     def _transports(self) -> dict[str, DocumentDestination]:
         return {name: destination.transport for name, destination in self._destinations.items()}
@@ -409,29 +413,6 @@ def _destinations(section: DocumentsSpec) -> list[Destination]:
     return [
         Destination(name=name, max_bytes=spec.model.max_bytes) for name, spec in section.destinations.items()
     ]
-
-
-def _routes(section: DocumentsSpec) -> list[Route]:
-    return [
-        Route(
-            to=(name,),
-            types=route.type or (),
-            sources=route.sources or (),
-            where=_merge_filters(route.where, section.destinations[name].model.required_fields()),
-            map=route.map or NO_MAP,
-        )
-        for route in section.routes
-        for name in route.to
-    ]
-
-
-def _merge_filters(
-    first: Mapping[str, tuple[str, ...]], second: Mapping[str, tuple[str, ...]]
-) -> dict[str, tuple[str, ...]]:
-    return {
-        field_path: (*first.get(field_path, ()), *second.get(field_path, ()))
-        for field_path in {**first, **second}
-    }
 
 
 def create(ports: Ports) -> Documents:

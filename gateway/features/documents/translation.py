@@ -14,13 +14,38 @@ from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessa
 from gateway.pipeline.translate.document_zone import NO_ZONE, SourceZone
 
 NO_MAP: Final = ""  # the map name that stands for the unmodified document
+# The map name that stands for the edited document. No map can have it, so a version of the gateway without
+# edits dead-letters such a document instead of sending it unedited.
+EDITED: Final = "(edit)"
 
 
 class Translation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The maps to apply to one document for one destination."""
 
-    maps: tuple[str, ...]  # map names, or `NO_MAP`; empty if no route leads to the destination
+    maps: tuple[str, ...]  # map names, `NO_MAP` or `EDITED`; empty if no route leads to the destination
     parts: tuple[int, ...] = ()  # numbers, from 1, of the output parts still to be sent; empty for all
+    edit: str = ""  # with `EDITED`: the `DocumentRoute.edit_id` with which the document was queued
+
+    @property
+    def is_edited(self) -> bool:
+        """Whether the document was queued to be sent edited."""
+        return EDITED in self.maps
+
+    @property
+    def has_original(self) -> bool:
+        """Whether the document itself is sent, edited or not."""
+        return NO_MAP in self.maps or EDITED in self.maps
+
+    @property
+    def has_map(self) -> bool:
+        """Whether something other than just the document, edited or not, is sent."""
+        return self.maps not in ((NO_MAP,), (EDITED,))
+
+    def with_edit(self, edit: str) -> Translation:
+        """Return a copy in which the document itself is sent with this edit, or unedited if it is empty."""
+        name = EDITED if edit else NO_MAP
+        maps = tuple(dict.fromkeys(name if other in (NO_MAP, EDITED) else other for other in self.maps))
+        return msgspec.structs.replace(self, maps=maps, edit=edit if name in maps else "")
 
     @property
     def is_needed(self) -> bool:
@@ -39,7 +64,7 @@ def translate_document(
 ) -> dict[int, WrittenMessage]:
     """Translate a document and return the messages to send, by part number.
 
-    The unmodified document has no topic.
+    The document itself has no topic, and is edited later.
 
     `load(n)` returns at least the first n bytes of the document, or all of them if n is 0; it may block. For
     `zone` and `needs_topic`, see `DocumentTranslator.forward`.
@@ -51,7 +76,7 @@ def translate_document(
         raise ValueError("no route sends this document to this destination")
     messages: list[WrittenMessage] = []
     for name in translation.maps:
-        if name == NO_MAP:
+        if name in (NO_MAP, EDITED):
             messages.append(WrittenMessage(b"", document))
             continue
         translator = translators.get(name)
@@ -69,6 +94,17 @@ def translate_document(
     if not set(translation.parts) <= numbered.keys():  # the map now produces fewer parts than before
         return numbered
     return {number: numbered[number] for number in translation.parts or numbered}
+
+
+def join_chunks(chunks: Iterable[bytes], bytes_min: int) -> bytes:
+    """Join chunks until there are at least `bytes_min` bytes, or all of them if it is 0."""
+    parts, size = [], 0
+    for chunk in chunks:
+        parts.append(chunk)
+        size += len(chunk)
+        if bytes_min and size >= bytes_min:
+            break
+    return b"".join(parts)  # unlike other copies, a large join releases the GIL
 
 
 def inapplicable_maps(

@@ -42,9 +42,10 @@ class WouldBlockError(Exception):
 class _Run:
     """The state of one application of an edit."""
 
-    __slots__ = ("deadline_s", "draft", "may_block")
+    __slots__ = ("deadline_s", "draft", "envelope", "may_block")
 
-    def __init__(self, draft: Draft, *, may_block: bool) -> None:
+    def __init__(self, draft: Draft, envelope: Mapping[str, str], *, may_block: bool) -> None:
+        self.envelope: Final = envelope
         self.draft: Final = draft
         self.may_block: Final = may_block
         self.deadline_s = 0.0  # set by the first replacement
@@ -90,7 +91,7 @@ class Edit:
         """
         with isolated(ValueError, StorageError, OSError, WouldBlockError):
             try:
-                run = _Run(self._kind.draft(content), may_block=may_block)
+                run = _Run(self._kind.draft(content), envelope, may_block=may_block)
             except ValueError as error:
                 raise ValueError(f"edit: {error}") from None
             for number, step in enumerate(self._steps, 1):
@@ -170,8 +171,11 @@ class _StepCompiler:
                 yield f"set {name}", partial(_set, path, text)
         for name, source in (step.copy_from or {}).items():
             with self._reporting("copy", name):
-                paths = self._path(name, "write"), self._path(source, "read")
-                yield f"copy {source} to {name}", partial(_copy, *paths)
+                title, path = f"copy {source} to {name}", self._path(name, "write")
+                if source in ENVELOPE_PATHS:
+                    yield title, partial(_copy_envelope, path, source)
+                else:
+                    yield title, partial(_copy, path, self._path(source, "read"))
         for index, name in enumerate(step.remove or ()):
             with self._reporting("remove", index):
                 yield f"remove {name}", partial(_remove, self._path(name, "remove"))
@@ -220,6 +224,10 @@ def _set(path: EditPath, text: str, run: _Run, scope: Scope) -> None:
 
 def _copy(target: EditPath, source: EditPath, run: _Run, scope: Scope) -> None:
     run.draft.copy(target, source, scope)
+
+
+def _copy_envelope(target: EditPath, source: str, run: _Run, scope: Scope) -> None:
+    run.draft.set(target, run.envelope.get(source, ""), scope)
 
 
 def _remove(path: EditPath, run: _Run, scope: Scope) -> None:

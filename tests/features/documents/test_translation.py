@@ -130,19 +130,19 @@ def test_after_an_interruption_only_the_rest_is_sent() -> None:
     peer = _Peer(None, LinkError("down"), None, None)
     delivery = PartialDelivery(parts(3), may_be_repeated=False)
     with pytest.raises(LinkError):
-        asyncio.run(delivery.send(peer))
+        asyncio.run(delivery.send(peer.send))
     assert delivery.left == (2, 3)
-    assert asyncio.run(delivery.send(peer)) is None
+    assert asyncio.run(delivery.send(peer.send)) is None
     assert peer.received == [("1", False), ("2", False), ("2", True), ("3", False)]
 
 
 def test_other_parts_are_delivered_if_one_is_rejected() -> None:
     delivery = PartialDelivery(parts(3), may_be_repeated=True)
     peer = _Peer(None, "no such code", None, None)
-    assert asyncio.run(delivery.send(peer)) == "1 of 3 parts: no such code"
+    assert asyncio.run(delivery.send(peer.send)) == "1 of 3 parts: no such code"
     assert delivery.left == (2,)
     assert peer.received == [("1", True), ("2", True), ("3", True)]
-    assert asyncio.run(delivery.send(peer)) is None  # the queue was held for this part, then released
+    assert asyncio.run(delivery.send(peer.send)) is None  # the queue was held for this part, then released
     assert peer.received[3:] == [("2", True)]
 
 
@@ -153,9 +153,9 @@ def test_unconfirmed_parts_do_not_block_others_and_are_resent_individually() -> 
         peer = _Peer(first, LinkError("down"), second, None, None)
         delivery = PartialDelivery(parts(3), may_be_repeated=False)
         with pytest.raises(LinkError):
-            await delivery.send(peer)
+            await delivery.send(peer.send)
         with pytest.raises(ConfirmationFollows) as later:
-            await delivery.send(peer)
+            await delivery.send(peer.send)
         assert [name for name, _ in peer.received] == [
             "1",
             "2",
@@ -167,7 +167,7 @@ def test_unconfirmed_parts_do_not_block_others_and_are_resent_individually() -> 
         with pytest.raises(LinkError, match="lost"):
             await later.value.answer
         assert delivery.left == (1, 2)
-        assert await delivery.send(peer) == "1 of 3 parts: no such code"
+        assert await delivery.send(peer.send) == "1 of 3 parts: no such code"
         assert peer.received[4:] == [("1", True)]
         assert delivery.left == (2,)
 

@@ -81,7 +81,7 @@ def _header_index(rows: Sequence[Row]) -> int | None:
 def _text_rows(text: str, file: str) -> list[Row]:
     def columns(separator: str) -> int:
         try:
-            rows = list(islice(_parse(text[:100_000], separator, file, is_strict=False), _TITLE_ROWS_MAX))
+            rows = list(islice(csv_rows(text[:100_000], separator, file, is_strict=False), _TITLE_ROWS_MAX))
         except ConfigError:
             return 0
         index = _header_index(rows)
@@ -90,10 +90,11 @@ def _text_rows(text: str, file: str) -> list[Row]:
     separator = max(_SEPARATORS, key=columns)
     if not columns(separator):
         return []
-    return list(islice(_parse(text, separator, file, is_strict=True), ROWS_MAX + _TITLE_ROWS_MAX + 1))
+    return list(islice(csv_rows(text, separator, file, is_strict=True), ROWS_MAX + _TITLE_ROWS_MAX + 1))
 
 
-def _parse(text: str, separator: str, file: str, *, is_strict: bool) -> Iterator[Row]:
+def csv_rows(text: str, separator: str, file: str, *, is_strict: bool) -> Iterator[Row]:
+    """Yield the non-empty rows of a CSV text. Raises `ConfigError`."""
     reader = csv.reader(
         io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True, strict=is_strict
     )

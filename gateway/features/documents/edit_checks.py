@@ -1,0 +1,135 @@
+"""Checks the edits of routes, and reads their lookup tables."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import combinations
+from pathlib import Path
+from typing import Final
+
+from gateway.config.document_edits import Lookup, LookupTables, TableColumns
+from gateway.config.document_models import ANY_FILE, DocumentRoute, DocumentsSpec
+from gateway.config.reading import Reading
+from gateway.config.tree import Mapping, Node, Scalar, Sequence
+from gateway.core.document_editing import EditableKind
+from gateway.core.document_envelope import ENVELOPE_PATHS
+from gateway.core.errors import PathPart, split_found_expected
+from gateway.features.documents.envelope_checks import envelope_errors
+from gateway.features.documents.route_overlap import are_disjoint
+from gateway.features.documents.routes import where_of
+
+_EVERY: Final = "*"
+
+
+def table_files(section: Node, directory: Path) -> list[Path]:
+    """Return the existing lookup tables that a `documents` section names, even if it has errors."""
+    nodes = [section]
+    for key in ("routes", _EVERY, "edit", _EVERY, "lookup", _EVERY):
+        nodes = [child for node in nodes for child in _children(node, key)]
+    nodes += [child for node in nodes for child in _children(node, "table")]
+    names = [node.value for node in nodes if isinstance(node, Scalar) and isinstance(node.value, str)]
+    return [path for name in dict.fromkeys(names) if (path := directory / name).is_file()]
+
+
+def _children(node: Node, key: str) -> list[Node]:
+    if isinstance(node, Mapping):
+        return [child for name, child in node.items.items() if key in (_EVERY, name)]
+    return node.items if isinstance(node, Sequence) and key == _EVERY else []
+
+
+def read_tables(reading: Reading, routes: list[DocumentRoute]) -> LookupTables:
+    """Read the tables of all `lookup` steps. A table with errors is reported, and returned empty."""
+    tables: dict[TableColumns, dict[str, str]] = {}
+    for number, route in enumerate(routes):
+        for index, step in enumerate(route.edit or ()):
+            for name, lookup in (step.lookup or {}).items():
+                if lookup.columns not in tables:
+                    path = ("routes", number, "edit", index, "lookup", name)
+                    tables[lookup.columns] = _read_table(reading, lookup, path)
+    return tables
+
+
+def _read_table(reading: Reading, lookup: Lookup, path: tuple[PathPart, ...]) -> dict[str, str]:
+    from gateway.features.documents.lookup_tables import read_lookup_table
+
+    file = reading.host.directory / lookup.table
+    try:
+        table = read_lookup_table(reading.host.sources.read(file), lookup, partial(reading.warning, path))
+    except OSError as error:
+        reading.error(path, f"no table {file} ({error.strerror})", "a CSV file, relative to the main file")
+    except ValueError as error:
+        found, expected = split_found_expected(error)
+        reading.error(path, found, expected or "the name of a CSV file")
+    else:
+        reading.result.files.append(str(file))
+        return table
+    return {}
+
+
+def check_edits(reading: Reading, spec: DocumentsSpec) -> None:
+    """Report invalid steps, and routes that would send one document to a destination in two versions."""
+    if not any(route.edit for route in spec.routes):
+        return
+    for number, route in enumerate(spec.routes):
+        if route.edit:
+            for path, found, expected in _edit_errors(reading, spec, route):
+                reading.error(("routes", number, "edit", *path), found, expected)
+    unmapped = [(number, route) for number, route in enumerate(spec.routes) if route.map is None]
+    for (number, route), (later_number, later) in combinations(unmapped, 2):
+        if route.edit_id != later.edit_id and (names := _shared_destinations(spec, route, later)):
+            version = "unedited" if not route.edit else "with another edit" if later.edit else "edited"
+            reading.error(
+                ("routes", later_number, "to"),
+                f"a route to {', '.join(names)}, to which route {number + 1} can send the same document "
+                f"{version}",
+                "one version of a document for each destination: use one route with `when` in its steps, or "
+                "separate the routes by `from`, `type`, or `where` on the same path without [*]",
+            )
+
+
+def _edit_errors(
+    reading: Reading, spec: DocumentsSpec, route: DocumentRoute
+) -> Iterator[tuple[tuple[PathPart, ...], str, str]]:
+    from gateway.pipeline.edit.steps import InvalidEditError, compile_edit
+
+    if route.map is not None:
+        yield (), "edit and map in one route", "one of them: a map writes a new document, so change the map"
+        return
+    kinds, steps = reading.host.kinds.document_types, route.edit or ()
+    types = route.carried_types(spec.sources)
+    for type_ in types:
+        kind: object = kinds.get(type_)
+        if isinstance(kind, EditableKind):
+            try:
+                compile_edit(steps, kind, spec.tables)
+            except InvalidEditError as error:
+                hint = f", in documents of type {type_}" if len(types) > 1 else ""
+                yield from ((item.path, item.found, item.expected + hint) for item in error.problems)
+        elif kind is not None or type_ == ANY_FILE:  # an unknown type is already reported
+            yield (
+                (),
+                f"an edit for documents of type {type_}, which cannot be edited",
+                "`type` at the source, or `from` or `type` in this route to leave these documents out",
+            )
+    sources = [spec.sources[name] for name in route.carried_sources(spec.sources)]
+    for index, step in enumerate(steps):
+        uses = [("when", path, path, patterns) for path, patterns in step.when.items()]
+        uses += [("copy", target, path, ()) for target, path in (step.copy_from or {}).items()]
+        for key, name, path, patterns in uses:
+            if path in ENVELOPE_PATHS:
+                for found, expected in envelope_errors(path, patterns, sources):
+                    yield (index, key, name), found, expected
+
+
+def _shared_destinations(spec: DocumentsSpec, first: DocumentRoute, second: DocumentRoute) -> list[str]:
+    """Return the destinations to which both routes may send the same document."""
+    shared: list[str] = []
+    if set(first.carried_sources(spec.sources)).intersection(second.carried_sources(spec.sources)):
+        for name in first.to:
+            if name in second.to and name in spec.destinations:
+                with suppress(ValueError):  # an invalid address is already reported
+                    if not are_disjoint(where_of(spec, first, name), where_of(spec, second, name)):
+                        shared.append(name)
+    return shared
