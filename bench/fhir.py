@@ -17,9 +17,11 @@ from drivers.fhir.validation.files import validate
 from drivers.fhir.validation.validator import Validator
 from tests.drivers.fhir import verdict_cases
 from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
+from tests.drivers.fhir.hapi_peer.mutation import mutants
 from tests.peers import PEERS
 
 ROUNDS: Final = 7  # the fastest round is reported
+MUTANTS: Final = 2000
 VITAL_SIGNS: Final = "http://hl7.org/fhir/StructureDefinition/vitalsigns"
 TEXT: Final = {
     "status": "generated",
@@ -157,6 +159,40 @@ def measure_examples(folder: Path, plan: Plan) -> Figures:
         f"({gateway_ms / hapi_ms:.2f} x)"
     )
     return figures
+
+
+def measure_mutations(folder: Path, plan: Plan) -> Figures:
+    """Compare verdicts with HAPI's validator on random mutations of the official examples.
+
+    Only examples that both validators accept are mutated, so that a verdict is about the mutation.
+    """
+    figures = Figures(row="fhir mutations")
+    examples = verdict_cases.examples()[:: 1 if plan.window_s > 10 else 8]
+    if missing() or not examples:
+        figures.lines.append(f"not measured: {missing() or 'the official examples are not there'}")
+        return figures
+    folder.mkdir()
+    accepted = [
+        file
+        for file, verdict in zip(examples, validate_files(folder, examples), strict=True)
+        if not verdict.errors and _is_valid(file)
+    ]
+    files = []
+    for mutant in mutants(accepted, MUTANTS if plan.window_s > 10 else MUTANTS // 10, seed=2):
+        files.append(folder / f"{len(files)}.json")
+        files[-1].write_bytes(mutant.data)
+    verdicts = zip(files, validate_files(folder, files), strict=True)
+    different = sum(_is_valid(file) is bool(verdict.errors) for file, verdict in verdicts)
+    figures.extra["different %"] = 100 * different / len(files)
+    figures.lines.append(
+        f"{len(files) - different} of {len(files)} verdicts agree, "
+        f"on mutations of the {len(accepted)} of {len(examples)} examples that both validators accept"
+    )
+    return figures
+
+
+def _is_valid(file: Path) -> bool:
+    return all(finding.is_warning for finding in validate(file.read_bytes()).findings)
 
 
 def _measure_validation_ms(contents: list[bytes]) -> float:

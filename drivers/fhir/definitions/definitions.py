@@ -40,9 +40,20 @@ class Definitions:
         definition = self._added.get(url)
         if definition is None:
             definition = read_standard(url)
-        if definition is not None and version and definition.get("version", version) != version:
-            return None
+        if definition is not None and version:
+            actual = definition.get("version", version)
+            if actual != version and not str(actual).startswith(f"{version}."):  # 1.2 stands for 1.2.3
+                return None
         return definition
+
+    def global_profiles(self) -> list[tuple[str, str]]:
+        """Return (type, URL) for the profiles that an implementation guide requires of every resource."""
+        return [
+            (entry["type"], entry["profile"])
+            for resource in self._added.values()
+            if resource["resourceType"] == "ImplementationGuide"
+            for entry in resource["global"]
+        ]
 
     def has(self, url: str) -> bool:
         """Return whether a definition exists.

@@ -171,6 +171,21 @@ def _check_version(manifest: Mapping[str, Any]) -> None:
         )
 
 
+def _global_profiles(guide: Resource) -> list[Resource]:
+    """Return an ImplementationGuide reduced to the profiles that it requires everywhere, if there are any."""
+    try:
+        profiles = [
+            {name: str(entry[name]) for name in ("type", "profile")} for entry in guide.get("global", ())
+        ]
+        return (
+            [{"resourceType": "ImplementationGuide", "url": str(guide["url"]), "global": profiles}]
+            if profiles
+            else []
+        )
+    except (KeyError, TypeError) as error:
+        raise _unusable({"url": "the ImplementationGuide", **guide}, error) from None
+
+
 def _extract_definitions(resource: Resource) -> list[Resource]:
     """Return the definitions in a resource or Bundle, reduced by removing their documentation."""
     kind = resource.get("resourceType")
@@ -187,6 +202,8 @@ def _extract_definitions(resource: Resource) -> list[Resource]:
             if isinstance(nested, dict)
             for definition in _extract_definitions(nested)
         ]
+    if kind == "ImplementationGuide":
+        return _global_profiles(resource)
     if kind not in {"StructureDefinition", "ValueSet", "CodeSystem"} or not isinstance(
         resource.get("url"), str
     ):

@@ -5,7 +5,7 @@ Documentation is omitted: the result has the same fields that `definitions` keep
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from drivers.fhir.definitions.definitions import CORE
@@ -18,6 +18,8 @@ _BY_URL: Final = {"discriminator": [{"type": "value", "path": "url"}], "ordered"
 _BY_TYPE: Final = {"discriminator": [{"type": "type", "path": "$this"}], "ordered": False, "rules": "closed"}
 
 Definition = Mapping[str, Any]
+Inspector = Callable[[Definition, Collection[str], Definition], None]
+"""A function that gets an element of the base, the names of its children, and the change to it."""
 
 
 class _Node:
@@ -52,6 +54,11 @@ class SnapshotMaker:
         root = self._derive_tree(definition)
         return list(_flatten(root, definition["type"].rpartition("/")[2]))
 
+    def inspect(self, definition: Definition, inspector: Inspector) -> None:
+        """Call `inspector` for each element of a differential. Raises `UnreadablePackageError`."""
+        self._elements = 0
+        self._derive_tree(definition, inspector)
+
     def _tree(self, url: str) -> _Node:
         """Return the element tree of a definition, from its snapshot or else generated from its
         differential.
@@ -66,7 +73,7 @@ class SnapshotMaker:
         self._trees[url] = tree = _build_tree(elements) if elements else self._derive_tree(definition)
         return tree
 
-    def _derive_tree(self, definition: Definition) -> _Node:
+    def _derive_tree(self, definition: Definition, inspector: Inspector | None = None) -> _Node:
         """Return the tree of the base definition with the differential applied."""
         url = definition["url"]
         if url in self._in_progress:
@@ -77,20 +84,25 @@ class SnapshotMaker:
             before: list[tuple[str, str]] = []
             for change in definition.get("differential", {}).get("element", ()):
                 before = _steps(change, before)
-                self._change(root, before, change, is_new_type=definition.get("derivation") != "constraint")
+                is_new_type = definition.get("derivation") != "constraint"
+                node = self._target(root, before, change, is_new_type=is_new_type)
+                if inspector is not None:
+                    inspector(node.definition, node.children, change)
+                _merge(node, change)
         except (KeyError, TypeError, AttributeError) as error:
             raise UnreadablePackageError(
                 f"{url} is not a usable definition: missing or invalid {error}"
             ) from error
         except UnreadablePackageError as error:
-            raise UnreadablePackageError(f"{url}: {error}") from None
+            raise UnreadablePackageError(f"{url}: {error}", unknown_element=error.unknown_element) from None
         finally:
             self._in_progress.pop()
         return root
 
-    def _change(
+    def _target(
         self, root: _Node, steps: Sequence[tuple[str, str]], change: Definition, *, is_new_type: bool
-    ) -> None:
+    ) -> _Node:
+        """Return the element that a change applies to, creating slices and children as needed."""
         node = root
         for number, (name, slice_name) in enumerate(steps):
             children = self._expand_children(node, root)
@@ -98,7 +110,7 @@ class SnapshotMaker:
             if name not in children and is_new_type and is_last:
                 children[name] = _Node({key: value for key, value in change.items() if key != "sliceName"})
             node = self._child(node, name, slice_name, change["path"])
-        _merge(node, change)
+        return node
 
     def _child(self, parent: _Node, name: str, slice_name: str, path: str) -> _Node:
         child = parent.children.get(name)
@@ -140,7 +152,9 @@ class SnapshotMaker:
                     choice.uses_typed_names = True
                 choice.slices[name] = new_slice
                 return new_slice
-        raise UnreadablePackageError(f"found {path}, expected an element of the base definition")
+        raise UnreadablePackageError(
+            f"found {path}, expected an element of the base definition", unknown_element=path
+        )
 
     def _type_code(self, suffix: str) -> str:
         """Return the type code for the suffix of a choice name. Only primitive types start in lower case."""
@@ -217,7 +231,15 @@ def _merge(node: _Node, change: Definition) -> None:
     if "binding" in change and {element_type["code"] for element_type in definition.get("type", ())} != {
         "Extension"
     }:
-        definition["binding"] = change["binding"]  # an extension's binding belongs to its value element
+        # an extension's binding belongs to its value element
+        inherited_binding = {
+            name: value for name, value in definition.get("binding", {}).items() if name != "extension"
+        }
+        definition["binding"] = {**inherited_binding, **change["binding"]}
+    if "extension" in change:
+        urls = {extension["url"] for extension in change["extension"]}
+        kept = [extension for extension in definition.get("extension", ()) if extension["url"] not in urls]
+        definition["extension"] = [*kept, *change["extension"]]
     added = {constraint["key"]: constraint for constraint in change.get("constraint", ())}
     if added:
         inherited = [

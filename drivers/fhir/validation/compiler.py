@@ -229,6 +229,12 @@ class Compiler:
                 if (required := _first_required(child)) is not None
             ]
             checks += [required_extras_check(required) for required in needed if required.name != "value"]
+        return all_of([*checks, *self._restrictions(element, type_)])
+
+    def _restrictions(self, element: Element, type_: ElementType) -> list[Check]:
+        """Return the checks that restrict an element to some of its type's values."""
+        code = type_.code
+        checks: list[Check] = []
         if element.fixed is not None:
             checks.append(fixed_check(element))
         if element.pattern is not None:
@@ -245,7 +251,7 @@ class Compiler:
             checks += text_checks(element)
         if element.min_value is not None or element.max_value is not None:
             checks.append(range_check(element))
-        return all_of(checks)
+        return checks
 
     def element_invariants(self, element: Element, code: str) -> list[Check]:
         """Return the checks of the invariants that an element adds to those of the type `code`."""

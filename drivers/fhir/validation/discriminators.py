@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from drivers.fhir.definitions.structure import Element, ElementType
 from drivers.fhir.validation.examination import Examination
+from drivers.fhir.validation.nested_resources import is_resource_of
 from drivers.fhir.validation.references import resource_type_of
 from drivers.fhir.validation.values import matches_pattern
 
@@ -19,7 +20,6 @@ Match: TypeAlias = Callable[[Any, Examination], bool | None]
 
 _STEP: Final = re.compile(r"(?P<name>[\w$]+)(?:\((?P<argument>[^)]*)\))?(?:\.|$)")
 _SAME_VALUE: Final = frozenset({"$this", "ofType", "as"})
-_NO_DOMAIN_RESOURCES: Final = frozenset({"Binary", "Bundle", "Parameters"})
 
 
 class TextMatch:
@@ -75,17 +75,25 @@ def parse_discriminator_path(path: str) -> list[Step]:
     return steps
 
 
-def build_predicate(compiler: Compiler, slice_: Element, kind: str, path: str) -> Match:
-    """Return the predicate for one discriminator of a slice."""
+def build_predicate(compiler: Compiler, slice_: Element, kind: str, path: str) -> Match | None:
+    """Return the predicate for one discriminator of a slice, or None if the slice does not constrain it."""
     steps = parse_discriminator_path(path)
     spots = list(_discriminated_elements(compiler, slice_, steps))
     if kind == "exists":
         return _exists(steps, is_wanted=all(spot.element is None or spot.element.max != 0 for spot in spots))
     if kind == "type":
         return _type(steps, spots)
-    if kind == "profile":
-        return _profile(steps, spots)
-    return _value(compiler, steps, spots)
+    if spots and all(spot.element is not None and spot.element.max == 0 for spot in spots):
+        return _exists(steps, is_wanted=False)
+    match = _profile(steps, spots) if kind == "profile" else _value(compiler, steps, spots)
+    profiles = (profile for type_ in slice_.types for profile in type_.profiles)
+    if match is None and not (spots and all(map(compiler.definitions.type, profiles))):
+        return undetermined  # a missing definition may constrain it
+    return match
+
+
+def undetermined(_value: Any, _examination: Examination) -> None:
+    """Return None: this `Match` cannot tell whether an item belongs to the slice."""
 
 
 def _discriminated_elements(
@@ -271,12 +279,13 @@ def _has_type(value: Any, codes: Collection[str]) -> bool:
 
 def _is_type(name: Any, codes: Collection[str]) -> bool:
     """Return whether a resource type is one of `codes` or derives from one."""
-    is_general = "Resource" in codes or ("DomainResource" in codes and name not in _NO_DOMAIN_RESOURCES)
-    return name in codes or is_general
+    return any(is_resource_of(name, code) for code in codes)
 
 
-def _profile(steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match:
+def _profile(steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match | None:
     profiles = [profile for spot in spots for type_ in spot.types for profile in type_.profiles]
+    if not profiles:
+        return None
     find = _finder(steps)
 
     def match(value: Any, examination: Examination) -> bool | None:
@@ -290,7 +299,7 @@ def _profile(steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Ma
     return match
 
 
-def _value(compiler: Compiler, steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match:
+def _value(compiler: Compiler, steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match | None:
     """Return a match by fixed values and patterns or, if there are none, by the codes of a required value
     set.
     """
@@ -299,6 +308,8 @@ def _value(compiler: Compiler, steps: Sequence[Step], spots: Sequence[Discrimina
     sets = [
         binding.value_set for binding in bindings if binding is not None and binding.strength == "required"
     ]
+    if not patterns and not sets:
+        return None
     find = _finder(steps)
     if patterns and all(isinstance(candidate, str) for candidate in patterns):
         return TextMatch(find, frozenset(patterns))
@@ -307,8 +318,6 @@ def _value(compiler: Compiler, steps: Sequence[Step], spots: Sequence[Discrimina
         values = find(value, examination)
         if patterns:
             return any(matches_pattern(pattern, item) for item in values for pattern in patterns)
-        if not sets:
-            return None
         results = [compiler.value_sets.is_member(canonical, item) for item in values for canonical in sets]
         return True if True in results else None if None in results else False
 

@@ -22,8 +22,10 @@ def fast_check_for(value_sets: ValueSets, element: Element, code: str) -> Callab
     if code not in PRIMITIVES or code in _WITH_MORE_CHECKS or element.max == 0 or element.slices:
         return None
     restrictions = (element.fixed, element.pattern, element.min_value, element.max_value, element.max_length)
-    has_more = element.constraints or element.children or element.is_list
+    has_more = element.constraints or element.children or element.is_list or element.extensions
     if any(restriction is not None for restriction in restrictions) or has_more:
+        return None
+    if any(type_.profiles for type_ in element.types) or (element.binding and element.binding.additional):
         return None
     is_valid = PRIMITIVES[code].is_valid
     if code == "uri":

@@ -139,7 +139,7 @@ def _check_empty(value: Mapping[str, Any], path: ElementPath, examination: Exami
         return
     parent, step = path
     name = step if isinstance(step, str) or parent is None else parent[1]
-    if not (isinstance(name, str) and name.startswith("_")):
+    if not (isinstance(name, str) and name.startswith("_") and has_sibling(path, examination)):
         examination.report(path, "only an id", "a value or other elements", rule="ele-1")
 
 
@@ -171,7 +171,7 @@ def list_check(check_item: Check, title: str, element: Element, *, is_primitive:
             return
         check_count(len(values), path, examination, element)
         for index, item in enumerate(values):
-            if item is not None or not is_primitive or not _sibling_has_entry(path, index, examination):
+            if item is not None or not is_primitive or not has_sibling((path, index), examination):
                 check_item(item, (path, index), examination)
 
     return check
@@ -207,7 +207,7 @@ def required_extras_check(needed: Element) -> Check:
     """
 
     def check(_value: Any, path: ElementPath, examination: Examination) -> None:
-        if not _has_extras(path, examination):
+        if not has_sibling(path, examination):
             rule = rule_name(needed, f"min {needed.min}")
             examination.report(
                 (path, needed.name), "nothing", f"{needed.name}, which the profile requires", rule=rule
@@ -216,20 +216,16 @@ def required_extras_check(needed: Element) -> Check:
     return check
 
 
-def _has_extras(path: ElementPath, examination: Examination) -> bool:
-    """Return whether a primitive value has an id or extensions in its `_name` sibling."""
+def has_sibling(path: ElementPath, examination: Examination) -> bool:
+    """Return whether a primitive value has a `_name` entry, or a `_name` entry has a value."""
+    return sibling_of(path, examination) is not None
+
+
+def sibling_of(path: ElementPath, examination: Examination) -> Any:
+    """Return the `_name` entry of a primitive value or the value of a `_name` entry, or None."""
     parent, step = path
     if isinstance(step, int):
-        return parent is not None and _sibling_has_entry(parent, step, examination)
+        siblings = None if parent is None else sibling_of(parent, examination)
+        return siblings[step] if isinstance(siblings, list) and step < len(siblings) else None
     holder = examination.value_at(parent)
-    return isinstance(holder, dict) and holder.get(f"_{step}") is not None
-
-
-def _sibling_has_entry(path: ElementPath, index: int, examination: Examination) -> bool:
-    """Return whether the sibling list (`_given` for `given`, and vice versa) has an entry at this index."""
-    parent, name = path
-    assert isinstance(name, str)
-    other = name[1:] if name.startswith("_") else f"_{name}"
-    holder = examination.value_at(parent)
-    sibling = holder.get(other) if isinstance(holder, dict) else None
-    return isinstance(sibling, list) and index < len(sibling) and sibling[index] is not None
+    return holder.get(step[1:] if step.startswith("_") else f"_{step}") if isinstance(holder, dict) else None

@@ -35,6 +35,8 @@ _ISSUE_TYPES: Final[Mapping[str, str]] = {
     "minValue": "value",
     "maxValue": "value",
     "maxLength": "value",
+    "minLength": "value",
+    "regex": "value",
     "codes": "code-invalid",
     "required": "code-invalid",
     "extensible": "code-invalid",

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from drivers.fhir.definitions.structure import Element, Slicing
-from drivers.fhir.validation.discriminators import Match, TextMatch, build_predicate, has_text
+from drivers.fhir.validation.discriminators import Match, TextMatch, build_predicate, has_text, undetermined
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.objects import Check, all_of, check_count, report_no_list
@@ -17,10 +17,6 @@ if TYPE_CHECKING:
 
 Items: TypeAlias = Sequence[tuple[int, Any]]
 """The items of a list, with their indexes."""
-
-
-def _undetermined(_value: Any, _examination: Examination) -> None:
-    """Return None (undetermined), because only a human can assign items to slices without a discriminator."""
 
 
 class Slice:
@@ -41,9 +37,9 @@ class Slice:
         `elements` are all slices of the list; `general` is the check for the items of every slice.
         """
         self.element: Final = element
-        self.matches: Final[Sequence[Match]] = [
-            build_predicate(compiler, element, kind, path) for kind, path in slicing.discriminators
-        ] or [_undetermined]
+        matches = (build_predicate(compiler, element, kind, path) for kind, path in slicing.discriminators)
+        # only a human can assign items to a slice that constrains no discriminator
+        self.matches: Final[Sequence[Match]] = [match for match in matches if match] or [undetermined]
         slice_check = compiler.value_check(element, element.types[0])
         self.check: Final = slice_check if general is None else all_of([slice_check, general])
         sliced_again = element.slicing is not None and element.slicing.discriminators
@@ -92,10 +88,7 @@ class SliceGroup:
         texts = [
             [match for match in slice_.matches if isinstance(match, TextMatch)] for slice_ in self._slices
         ]
-        are_texts = all(map(len, texts)) and all(
-            len(text_matches) == len(member.matches)
-            for text_matches, member in zip(texts, self._slices, strict=True)
-        )
+        are_texts = all(0 < len(text_matches) == len(slicing.discriminators) for text_matches in texts)
         self._finders: Final = [match.find for match in texts[0]] if texts and are_texts else []
         self._texts: Final = [[match.texts for match in text_matches] for text_matches in texts]
 

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 from typing import Any, Final
 
+from drivers.fhir.definitions.reduction import MIN_LENGTH, MUST_HAVE_VALUE, REGEX, VALUE_ALTERNATIVES
 from drivers.fhir.definitions.structure import Element
 from drivers.fhir.fhirpath.equality import compare
 from drivers.fhir.fhirpath.errors import EvaluationError
+from drivers.fhir.fhirpath.patterns import is_full_match
 from drivers.fhir.fhirpath.quantity import from_element
 from drivers.fhir.fhirpath.temporal import Temporal
 from drivers.fhir.validation.examination import Examination, format_value
 from drivers.fhir.validation.locations import ElementPath
-from drivers.fhir.validation.objects import Check
+from drivers.fhir.validation.objects import Check, has_sibling
 from drivers.fhir.validation.primitives import PRIMITIVES
 from drivers.fhir.validation.rules import rule_name
 from gateway.core.formatting import truncate
@@ -61,15 +64,65 @@ def pattern_check(element: Element) -> Check:
     return check
 
 
-def length_check(element: Element, most: int) -> Check:
-    """Return a check of a string's maximum length in characters."""
+def text_checks(element: Element) -> list[Check]:
+    """Return the checks of a primitive value's length in characters, and of its regular expressions."""
+    checks: list[Check] = []
+    for part in (element, element.children.get("value")):
+        if part is None:
+            continue
+        if part.max_length is not None:
+            checks.append(partial(_check_length, part, "maxLength", part.max_length))
+        checks += [partial(_check_length, part, "minLength", n) for n in part.extensions.get(MIN_LENGTH, ())]
+        checks += [partial(_check_regex, part, pattern) for pattern in part.extensions.get(REGEX, ())]
+    return checks
 
-    def check(value: Any, path: ElementPath, examination: Examination) -> None:
-        if len(value) > most:
-            rule = rule_name(element, f"maxLength {most}")
-            examination.report(path, f"{len(value)} characters", f"at most {most}", rule=rule)
 
-    return check
+def _as_text(value: Any) -> str:
+    return value if isinstance(value, str) else str(value).lower()
+
+
+def _check_length(
+    element: Element, name: str, limit: Any, value: Any, path: ElementPath, examination: Examination
+) -> None:
+    length, is_maximum = len(_as_text(value)), name == "maxLength"
+    if type(limit) is not int:
+        examination.cannot_check(path, rule_name(element, name), "its value is not an integer")
+    elif length > limit if is_maximum else length < limit:
+        expected, rule = f"at {'most' if is_maximum else 'least'} {limit}", f"{name} {limit}"
+        examination.report(path, f"{length} characters", expected, rule=rule_name(element, rule))
+
+
+def _check_regex(
+    element: Element, pattern: Any, value: Any, path: ElementPath, examination: Examination
+) -> None:
+    rule = rule_name(element, "regex")
+    try:
+        is_match = is_full_match(_as_text(value), str(pattern))
+    except EvaluationError as error:
+        examination.cannot_check(path, rule, f"it is an {error}")
+        return
+    if not is_match:
+        examination.report(path, format_value(value), f"a value that matches {pattern}", rule=rule)
+
+
+def missing_value_check(element: Element) -> list[Check]:
+    """Return the check, if any, for the `_name` entry of a primitive element that has no value."""
+    inner = element.children.get("value")
+    is_required = True in element.extensions.get(MUST_HAVE_VALUE, ()) or bool(inner and inner.min)
+    alternatives = element.extensions.get(VALUE_ALTERNATIVES, ())
+    if not is_required and not alternatives:
+        return []
+
+    def check(extras: Any, path: ElementPath, examination: Examination) -> None:
+        if has_sibling(path, examination):
+            return
+        if is_required:
+            examination.report(path, "only extensions", "a value", rule=rule_name(element, "mustHaveValue"))
+        elif not any(extension.get("url") in alternatives for extension in extras.get("extension", ())):
+            expected = f"a value, or the extension {' or '.join(map(str, alternatives))}"
+            examination.report(path, "no value", expected, rule=rule_name(element, "valueAlternatives"))
+
+    return [check]
 
 
 def range_check(element: Element) -> Check:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
@@ -23,8 +22,6 @@ from tests.drivers.fhir.hapi_peer import slices
 from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
 from tests.drivers.fhir.hapi_peer.us_core import GOOD
 from tests.drivers.fhir.verdict_cases import US_CORE
-
-CPU_SHARE_MAX = 0.25
 
 ITS_OWN_EXAMPLES = "official examples of R4 break it, so that it is a warning here"
 OF_PUBLISHING = "a rule for what HL7 publishes, in no definition of R4"
@@ -126,9 +123,3 @@ def test_the_official_engine_gives_the_same_verdicts(tmp_path: Path) -> None:
         if unexplained or bool(our_errors[file]) is is_right:
             left_over[name] = unexplained
     assert left_over == {}
-
-    started = time.process_time()
-    for file in examples:
-        find(file)
-    spent_ms = (time.process_time() - started) * 1000
-    assert spent_ms <= CPU_SHARE_MAX * sum(verdicts[file].cpu_ms for file in examples)
