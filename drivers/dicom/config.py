@@ -24,6 +24,12 @@ from gateway.core.errors import Problem
 
 PORT: Final = 11112  # registered with IANA; port 104 requires root
 TYPE: Final = "dicom"
+_CODECS: Final = (  # module and package
+    ("gdcm", "python-gdcm"),
+    ("pylibjpeg", "pylibjpeg"),
+    ("openjpeg", "pylibjpeg-openjpeg"),
+    ("numpy", "numpy"),
+)
 
 
 def _title(value: object) -> object:
@@ -225,6 +231,11 @@ class DicomDestination(TlsKeys, DestinationModel):
         description="De-identify objects (PS3.15, basic profile). Objects that cannot be de-identified are "
         "rejected.",
     )
+    decompress: bool = Field(
+        False,
+        description="Decompress an object if the archive does not accept its transfer syntax. Needs the "
+        "extra `dicom-codecs`.",
+    )
     procedure_steps: bool = Field(
         False,
         description="Send the performed procedure steps that modalities report (N-CREATE, N-SET) instead "
@@ -267,6 +278,9 @@ class DicomDestination(TlsKeys, DestinationModel):
         yield from super().problems()
         if lack := missing_library("pynetdicom", package="pynetdicom", extra="dicom"):
             yield Problem(("driver",), *lack)
+        lacks = (missing_library(module, package=name, extra="dicom-codecs") for module, name in _CODECS)
+        if self.decompress and (lack := next(filter(None, lacks), None)):
+            yield Problem(("decompress",), *lack)
         present = [name for name in ("host", "title") if getattr(self, name) is not None]
         if self.worklist is None:
             for name in [key for key in ("host", "title") if key not in present]:
@@ -281,7 +295,7 @@ class DicomDestination(TlsKeys, DestinationModel):
             yield Problem(
                 (name,), f"{name} together with {others[0]}", "only one of them: use two destinations"
             )
-        for name in ("commit", "deidentify"):
+        for name in ("commit", "deidentify", "decompress"):
             if others and getattr(self, name):
                 yield Problem(
                     (name,),

@@ -38,6 +38,7 @@ _log = logging.getLogger("gateway.documents")
 IDLE_S: Final = 5.0  # idle time before the association is released
 _STARTED_S: Final = time.time()
 _NUMBERS: Final = count(1)
+_TEMPORARY_SUFFIXES: Final = ("out", "clean", "even", "converted", "inflated", "decompressed")
 LOST_MAX: Final = 5
 OUT_OF_RESOURCES: Final = 0xA7
 NO_RESOURCES: Final = 0x0213
@@ -80,9 +81,7 @@ class DicomDestination:
     def set_state_dir(self, state: Path) -> None:
         """Set the directory for temporary files and delete stale ones. See `KeepsFiles.set_state_dir`."""
         self._folder = state / "dicom"
-        for path in (
-            stale for end in ("out", "clean", "even", "converted") for stale in self._folder.glob(f"*.{end}")
-        ):
+        for path in (stale for end in _TEMPORARY_SUFFIXES for stale in self._folder.glob(f"*.{end}")):
             with contextlib.suppress(OSError):
                 if path.stat().st_ctime < _STARTED_S:  # left behind by a killed gateway process
                     path.unlink()
@@ -252,6 +251,7 @@ class DicomDestination:
                 "idle_s": model.timeout_ns / 1e9 if model.commit else IDLE_S,
                 "commit": model.commit,
                 "deidentify": model.deidentify,
+                "decompress": model.decompress,
             }
             process = DicomProcess(settings, self._handle, self._placement)
             await process.start()

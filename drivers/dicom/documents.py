@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from drivers.dicom.index import INDEXED
 from drivers.dicom.nodes import Node, compile_nodes, to_iso, value_of
@@ -14,7 +14,13 @@ from drivers.dicom.wire.attributes import Attribute, parse_attribute_path
 from drivers.dicom.wire.dataset import CHARACTER_SET, MAGIC, PREAMBLE_BYTES, TRANSFER_SYNTAX, DataSet, read
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from gateway.core.document import ABSENT, Absent, Leaf, Select, ShownPart
+from gateway.core.document_editing import Content
+from gateway.core.document_outline import OutlineNode
 from gateway.core.document_values import PopulatedValue
+
+if TYPE_CHECKING:
+    from drivers.dicom.editing.paths import Path
+    from gateway.core.document_editing import Draft, PathUse
 
 EXPLICIT: Final = "1.2.840.10008.1.2.1"
 
@@ -60,6 +66,12 @@ class DicomDocuments:
 
         return describe_attributes(data)
 
+    def outline(self, content: Content) -> tuple[OutlineNode, ...]:
+        """Return all attributes, from a child process. See `OutlinedKind.outline`."""
+        from drivers.dicom.description import outline_object
+
+        return outline_object(content)
+
     def select(self, path: str) -> Select:
         """Compile a selector for an attribute path such as `Modality`, `(0010,0020)` or `ImageType[2]`."""
         (tag, vr), number = parse_attribute_path(path)
@@ -100,6 +112,30 @@ class DicomDocuments:
     def write(self, paths: Sequence[str]) -> Callable[[Sequence[Leaf | Absent]], bytes]:
         """Raise ValueError, because maps can read DICOM objects but not create them."""
         raise ValueError(f"found {', '.join(paths)}, expected another type: maps cannot create DICOM objects")
+
+    def edit_path(self, path: str, use: PathUse, *, each: str = "") -> Path:
+        """Compile a path of an edit. See `EditableKind.edit_path`."""
+        from drivers.dicom.editing.paths import compile_path
+
+        return compile_path(path, use, each=each)
+
+    def check_text(self, path: Path, text: str) -> None:
+        """Check a text against the VR and multiplicity of a standard attribute. Raises ValueError."""
+        from drivers.dicom.editing.draft import check_text
+
+        check_text(path, text)
+
+    def check_character_set(self, name: str) -> None:
+        """Check that a name is a value of SpecificCharacterSet. Raises ValueError."""
+        from drivers.dicom.editing.values import check_character_set
+
+        check_character_set(name)
+
+    def draft(self, content: Content) -> Draft:
+        """Start to edit an object. Blocks while it reads the whole file once."""
+        from drivers.dicom.editing.draft import DicomDraft
+
+        return DicomDraft(content)
 
     def time_from(self, text: str) -> str:
         """Convert a DA or DT value, such as 20260131 or 20260131080500+0100, to ISO 8601."""

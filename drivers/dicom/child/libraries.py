@@ -4,20 +4,24 @@ from __future__ import annotations
 
 import importlib
 import sys
+from typing import Final
+
+_PIXEL_LIBRARIES: Final = ("numpy", "gdcm", "pylibjpeg", "openjpeg", "libjpeg", "jpeg_ls", "PIL")
 
 
 def import_pydicom() -> None:
-    """Import pydicom without numpy, which it would load only to decode pixels. Call this before any use.
+    """Import pydicom without numpy and the image decoders, which it would load. Call this before any use.
 
-    numpy can still be imported afterwards.
+    They can still be imported afterwards.
     """
     modules: dict[str, object] = vars(sys)["modules"]
-    is_hidden = modules.setdefault("numpy", None) is None  # None makes an import raise ImportError
+    # None makes an import raise ImportError
+    hidden = [name for name in _PIXEL_LIBRARIES if modules.setdefault(name, None) is None]
     try:
         importlib.import_module("pydicom")
     finally:
-        if is_hidden:
-            del modules["numpy"]
+        for name in hidden:
+            del modules[name]
     from drivers.dicom.child.chinese import handle_gb2312_escapes
 
     handle_gb2312_escapes()

@@ -21,18 +21,18 @@ class Context(NamedTuple):
     syntax: str
 
 
-def proposals(stored: Context) -> list[Context]:
+def proposals(stored: Context, *, may_decompress: bool = False) -> list[Context]:
     """Return the contexts to propose for an object: its own first, and always the default transfer syntax."""
-    others = (EXPLICIT, IMPLICIT) if stored.syntax in UNCOMPRESSED else (IMPLICIT,)
+    others = (EXPLICIT, IMPLICIT) if may_decompress or stored.syntax in UNCOMPRESSED else (IMPLICIT,)
     return [Context(stored.sop_class, syntax) for syntax in dict.fromkeys((stored.syntax, *others))]
 
 
-def choose_syntax(association: Association, stored: Context) -> str | None:
+def choose_syntax(association: Association, stored: Context, *, may_decompress: bool = False) -> str | None:
     """Return the object's own syntax if it was accepted, else one that it can be converted to, else None."""
     accepted = {
         str(context.transfer_syntax[0])
         for context in association.accepted_contexts
         if context.abstract_syntax == stored.sop_class and context.as_scu
     }
-    others = _TARGETS if stored.syntax in UNCOMPRESSED else ()
+    others = _TARGETS if may_decompress or stored.syntax in UNCOMPRESSED else ()
     return next((syntax for syntax in (stored.syntax, *others) if syntax in accepted), None)

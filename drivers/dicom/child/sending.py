@@ -21,7 +21,8 @@ from drivers.dicom.child.channel import Message
 from drivers.dicom.child.clean_copy import DEFLATED, CannotDeidentifyError, write_clean_copy
 from drivers.dicom.child.commitments import read_report, request_commitment
 from drivers.dicom.child.conversion import ConversionError, write_converted
-from drivers.dicom.child.negotiation import CONTEXTS_MAX, Context, choose_syntax, proposals
+from drivers.dicom.child.decompressor import DecoderEndedError, DecompressionError, Decompressor
+from drivers.dicom.child.negotiation import CONTEXTS_MAX, UNCOMPRESSED, Context, choose_syntax, proposals
 from drivers.dicom.child.pseudonyms import Pseudonyms
 from drivers.dicom.child.steps import send_step
 from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, WaitingAE, uploading
@@ -44,6 +45,8 @@ class Sending:
         self._ae.connection_timeout = settings["timeout_s"]
         self._proposed: list[Context] = []  # proposed for recent objects, newest first
         self._association: Association | None = None
+        self._may_decompress: Final[bool] = settings.get("decompress", False)
+        self._decompressor: Final = Decompressor()
         self._lock: Final = threading.Lock()
         self._idle: threading.Timer | None = None
 
@@ -88,11 +91,12 @@ class Sending:
         association, reason = self._get_association(kind)
         if association is None:
             return {"error": reason}
-        syntax = choose_syntax(association, kind)
+        syntax = choose_syntax(association, kind, may_decompress=self._may_decompress)
         if syntax is None:
+            would_help = choose_syntax(association, kind, may_decompress=True) is not None
             return {
                 "refused": f"the archive does not accept {UID(kind.sop_class).name} "
-                f"as {UID(kind.syntax).name}"
+                f"as {UID(kind.syntax).name}{', only uncompressed: set decompress: true' * would_help}"
             }
         if syntax == kind.syntax:
             started_s = time.monotonic()
@@ -102,6 +106,8 @@ class Sending:
             return {**result, "is_step": True} if kind.sop_class == PROCEDURE_STEP else result
         if not may_convert:
             return {"error": "the archive changed its transfer syntaxes during the conversion"}
+        if kind.syntax not in UNCOMPRESSED:
+            return self._send_decompressed(path, message)
         return self._send_converted(path, syntax, message)
 
     def _explain_no_response(self, request: str, waited_s: float) -> Message:
@@ -112,6 +118,22 @@ class Sending:
         if waited_s >= timeout_s:
             return {"timeout": f"the archive did not respond to {request} within {timeout_s:g} s"}
         return {"aborted": f"the association was lost before the archive responded to {request}"}
+
+    def _send_decompressed(self, path: Path, message: Message) -> Message:
+        copy = path.with_suffix(".decompressed")
+        try:
+            self._decompressor.decompress(path, copy)
+            return self._send(copy, message)  # converts it again if the archive needs implicit VR
+        except DecompressionError as error:
+            return {"refused": f"it cannot be decompressed for the archive: {error}"}
+        except DecoderEndedError:
+            return {"poison": "the decoder crashed while decompressing this object"}
+        except OSError as error:
+            if error.errno is None:  # pydicom reports a malformed file this way
+                raise
+            return {"unprepared": f"{path.parent}: {error.strerror}"}
+        finally:
+            copy.unlink(missing_ok=True)
 
     def _send_converted(self, path: Path, syntax: str, message: Message) -> Message:
         copy = path.with_suffix(".converted")
@@ -169,7 +191,8 @@ class Sending:
 
         If the archive has rejected every context, the association is already closed.
         """
-        association, needed = self._association, proposals(Context(*kind))
+        association = self._association
+        needed = proposals(Context(*kind), may_decompress=self._may_decompress)
         if association is not None and association.is_established and {*needed} <= {*self._proposed}:
             return association, ""
         if association is not None and association.is_established:
@@ -198,6 +221,7 @@ class Sending:
 
     def _release(self) -> None:
         with self._lock:
+            self._decompressor.close()
             if self._association is not None and self._association.is_established:
                 self._association.release()
             self._association = None

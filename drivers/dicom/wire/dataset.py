@@ -22,7 +22,7 @@ PIXELS: Final = 0x7FE0_0000
 NESTED_MAX: Final = 32
 _UNDEFINED: Final = 0xFFFF_FFFF
 _ITEM, _ITEM_END, _SEQUENCE_END = 0xFFFE_E000, 0xFFFE_E00D, 0xFFFE_E0DD
-_LONG: Final = frozenset(
+LONG_VRS: Final = frozenset(
     {b"OB", b"OD", b"OF", b"OL", b"OV", b"OW", b"SQ", b"SV", b"UC", b"UN", b"UR", b"UT", b"UV"}
 )
 _SHORT_VRS: Final = (
@@ -157,7 +157,7 @@ class _Reader:
         if not self._is_explicit or group == 0xFFFE:
             return tag, "", self._long.unpack_from(data, at + 4)[0], at + 8
         vr = data[at + 4 : at + 6]
-        if vr in _LONG:
+        if vr in LONG_VRS:
             if at + 12 > len(data):
                 return None
             return tag, vr.decode("ascii"), self._long.unpack_from(data, at + 8)[0], at + 12
