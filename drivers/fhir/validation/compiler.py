@@ -32,7 +32,7 @@ from drivers.fhir.validation.objects import (
     required_extras_check,
 )
 from drivers.fhir.validation.primitives import PRIMITIVES
-from drivers.fhir.validation.references import local_canonical_check, reference_checks
+from drivers.fhir.validation.references import check_element_id, local_canonical_check, reference_checks
 from drivers.fhir.validation.rules import rule_name
 from drivers.fhir.validation.slicing import build_slicing_check
 from drivers.fhir.validation.values import (
@@ -174,6 +174,9 @@ class Compiler:
                 needed = _first_required(element)
                 if needed is not None:
                     required[element.name] = needed
+        if "id" in checks and type_name not in RESOURCE_TYPES and type_name not in RESOURCES:
+            checks["id"] = all_of([checks["id"], check_element_id])
+            accepts.pop("id", None)
         invariants = self._invariants(type_name, constraints)
         if type_name == "Coding":
             invariants.append(code_check(self.value_sets))

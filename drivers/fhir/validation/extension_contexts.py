@@ -6,17 +6,16 @@ FHIR R4, "Defining Extensions", "Extension Context".
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from drivers.fhir.definitions.definitions import CORE
 from drivers.fhir.definitions.structure import Structure
-from drivers.fhir.fhirpath.closures import Run
-from drivers.fhir.fhirpath.compiler import Compiler as ExpressionCompiler
+from drivers.fhir.fhirpath.closures import Items
+from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
-from drivers.fhir.fhirpath.expressions import Invariant, compile_invariant
+from drivers.fhir.fhirpath.expressions import Invariant, compile_invariant, compile_query
 from drivers.fhir.fhirpath.model import TypedValue, get_type_registry
-from drivers.fhir.fhirpath.parser import parse
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.invariants import get_context
 from drivers.fhir.validation.locations import ElementPath, path_steps, value_at
@@ -43,7 +42,7 @@ class Contexts:
         self._compiler: Final = compiler
         self._names: Final[dict[tuple[str, ...], frozenset[str]]] = {}
         self._invariants: Final[dict[tuple[str, str], Invariant]] = {}  # keyed by path and expression
-        self._selectors: Final[dict[tuple[str, str], Run]] = {}  # keyed by resource type and expression
+        self._selectors: Final[dict[str, Callable[[Context], Items]]] = {}  # keyed by expression
 
     def allow(self, structure: Structure, holder: ElementPath, examination: Examination) -> bool:
         """Return whether an extension is allowed in the element at this path.
@@ -73,16 +72,12 @@ class Contexts:
         """Return the id() of each JSON object that an expression selects in the current resource."""
         scope = examination.scope
         if expression not in scope.selections:
-            types = get_type_registry(self._compiler.definitions)
-            type_ = types.at(scope.resource["resourceType"])
-            select = self._selectors.get((type_.name, expression))
-            if select is None:
-                # a path that starts with another resource type selects nothing
-                compiled = ExpressionCompiler(types, unknown=[]).compile(parse(expression), None)
-                select = self._selectors[type_.name, expression] = compiled.run
-            context = get_context(self._compiler, examination)
-            context.start = (TypedValue(type_, scope.resource),)
-            items = select(context.start, context)
+            select = self._selectors.get(expression)
+            if select is None:  # %resource may have any type, so a path for another type selects nothing
+                query = f"%resource.select({expression}\n)"
+                select = compile_query(self._compiler.definitions, "Resource", query)
+                self._selectors[expression] = select
+            items = select(get_context(self._compiler, examination))
             scope.selections[expression] = frozenset(
                 id(item.content) for item in items if isinstance(item, TypedValue)
             )

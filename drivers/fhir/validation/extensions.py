@@ -38,7 +38,9 @@ def extension_check(compiler: Compiler) -> Check:
                 examination.report((path, "url"), format_value(url), "an absolute URL", rule=_URL_RULE)
             return
         if "|" in url:
+            general.check(value, path, examination)
             examination.report((path, "url"), "a URL with |version", "the URL alone", rule=_URL_RULE)
+            return
         structure = compiler.definitions.type(url)
         if structure is not None and structure.type != "Extension":
             general.check(value, path, examination)

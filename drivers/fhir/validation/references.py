@@ -198,3 +198,14 @@ def local_canonical_check(definitions: Definitions, element: Element, type_: Ele
             examination.report(path, found, expected, rule=rule_name(element, "targetProfile"))
 
     return check
+
+
+def check_element_id(value: Any, path: ElementPath, examination: Examination) -> None:
+    """Check that no other element of the resource has this id. FHIR R4, "Element", "Element Identity"."""
+    element = id(examination.value_at(path[0]))  # several profiles may visit the same element
+    if examination.scope.element_ids.setdefault(value, element) == element:
+        return
+    # the snapshot and the differential of a StructureDefinition use the same ids
+    if examination.scope.resource.get("resourceType") != "StructureDefinition":
+        expected = "an id that is unique within the resource"
+        examination.report(path, f"{format_value(value)} twice", expected, rule="definition of Element.id")

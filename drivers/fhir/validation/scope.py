@@ -111,8 +111,8 @@ class Scope:
     """The surroundings of one resource, used to resolve its references."""
 
     __slots__ = (
-        "_contained", "_outer", "anchors", "container", "context", "entries", "levels", "resource",
-        "selections", "url",
+        "_contained", "_outer", "anchors", "container", "context", "element_ids", "entries", "levels",
+        "resource", "selections", "url",
     )  # fmt: skip
 
     def __init__(
@@ -138,6 +138,7 @@ class Scope:
         self.anchors: frozenset[str] | None = None  # targets of narrative links, collected on first use
         # for each FHIRPath extension context, the id() of the elements that it selects
         self.selections: Final[dict[str, frozenset[int]]] = {}
+        self.element_ids: Final[dict[str, int]] = {}  # the id() of the element that has each id
         self._outer: Final = outer
         self._contained: dict[Any, Mapping[str, Any]] | None = None
 
@@ -176,4 +177,6 @@ class Scope:
         if value is self.resource or (isinstance(id_, str) and self.contained().get(id_) is value):
             return Scope(value, outer=self if self._outer is None else self._outer)
         url = None if self.entries is None else self.entries.url_of(value)
-        return self if url is None else Scope(value, entries=index_entries(value, self.entries), url=url)
+        if url is None and "resourceType" not in value:
+            return self
+        return Scope(value, entries=index_entries(value, self.entries), url=self.url if url is None else url)

@@ -39,7 +39,6 @@ THEIRS_ONLY: Mapping[str, str] = {
     "TYPE_SPECIFIC_CHECKS_CANONICAL_ABSOLUTE": ITS_OWN_EXAMPLES,
     "TYPE_SPECIFIC_CHECKS_DT_IDENTIFIER_IETF_SYSTEM_VALUE": ITS_OWN_EXAMPLES,
     "Terminology_PassThrough_TX_Message": "Terminologies, Strength: no required binding, a warning here",
-    "Terminology_TX_System_Relative": "Data Types, uri: it can be relative",
     "Type_Specific_Checks_DT_OID_Valid": ITS_OWN_EXAMPLES,
     "Type_Specific_Checks_DT_UUID_Valid": ITS_OWN_EXAMPLES,
     "Type_Specific_Checks_DT_XHTML_Resolve_Img": ITS_OWN_EXAMPLES,

@@ -135,8 +135,9 @@ def test_unknown_extension_is_not_checked() -> None:
 def test_document_must_contain_referenced_resources() -> None:
     subject = {"reference": "urn:uuid:c757873d-ec9a-4326-a141-556f43239520"}
     composition = {
-        "resourceType": "Composition", "status": "final", "type": {"text": "Letter"}, "date": "2026",
+        "resourceType": "Composition", "id": "1", "status": "final", "type": {"text": "Letter"},
         "author": [{"reference": "http://example.org/fhir/Device/d1"}], "title": "Letter", "subject": subject,
+        "date": "2026",
     }  # fmt: skip
     first = {"fullUrl": "http://example.org/fhir/Composition/1", "resource": composition}
     others = [{name: entry[name] for name in ("fullUrl", "resource")} for entry in BUNDLE["entry"]]

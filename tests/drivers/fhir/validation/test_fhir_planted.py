@@ -321,7 +321,10 @@ FAULTS: Mapping[str, Fault] = {
         "Bundle-father",
         "entry[0].resource.author[0].reference",
         "Practitioner/none",
-        [("Bundle.entry[0].resource.author[0].reference", "references in Bundles")],
+        [
+            ("Bundle.entry[0].resource.author[0].reference", "references in Bundles"),
+            ("Bundle.entry[1]", "references in Bundles"),  # nothing refers to the author any more
+        ],
     ),
     "Bundle, document without a date": Fault("Bundle-father", "timestamp", GONE, [("Bundle", "bdl-10")]),
     "narrative": Fault("Procedure-example", "text.div", SCRIPT, [("Procedure.text.div", "txt-1")]),

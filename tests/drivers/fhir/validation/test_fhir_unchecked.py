@@ -132,7 +132,13 @@ def test_extension_context_invariant(item: dict[str, Any], is_right: bool) -> No
     [
         ("element", "Observation.code", [], []),
         ("element", "Patient", ["Observation.code.extension[0]"], []),
-        ("fhirpath", "Observation.code", [], [f"Observation.code.extension[0]: the context of {URL}/own"]),
+        ("fhirpath", "Observation.code", [], []),
+        (
+            "fhirpath",
+            "Observation.unknown()",
+            [],
+            [f"Observation.code.extension[0]: the context of {URL}/own"],
+        ),
         ("extension", f"{URL}/other", ["Observation.code.extension[0]"], []),
     ],
 )
