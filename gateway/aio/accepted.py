@@ -83,6 +83,11 @@ class Connection:
             return Phase.RECEIVING  # a response in transit has the same bounded protection as a request
         return phase
 
+    @property
+    def unsent_bytes(self) -> int:
+        """The number of bytes in the transport's write buffer."""
+        return 0 if self._pump is None else self._pump.unsent_bytes
+
     def start(self, owner: Owner, clock: Clock) -> Pump:
         """Create the pump that carries the connection for `owner`."""
         self._phase = getattr(owner, "link_phase", None)

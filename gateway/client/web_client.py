@@ -6,7 +6,7 @@ import ssl
 from collections.abc import Iterator, Mapping
 from typing import Final, Protocol
 
-from gateway.aio.http.async_client import HttpClient, NoResponseError
+from gateway.aio.http.async_client import HttpClient, NoResponseError, StreamedBody
 from gateway.aio.http.client_session import INVALID_RESPONSE, HttpResponse
 from gateway.aio.openers import stream_opener
 from gateway.aio.pump import Owner, Pump, Traffic
@@ -77,7 +77,7 @@ class WebClient:
         await self._http.connect()
 
     async def request(
-        self, method: str, target: str, headers: Mapping[str, str], body: bytes = b""
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes | StreamedBody = b""
     ) -> HttpResponse:
         """Send a request. The configured headers override `headers`.
 
@@ -93,7 +93,9 @@ class WebClient:
         """Close the connection. The token remains cached."""
         self._http.close()
 
-    async def _send(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> HttpResponse:
+    async def _send(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes | StreamedBody
+    ) -> HttpResponse:
         defaults = {"Host": self.address.authority, "User-Agent": USER_AGENT}
         merged = {**defaults, **headers, **await self._configured_headers()}
         fields = {name.lower(): (name, value) for name, value in merged.items()}.values()

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Final
+import contextlib
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+from typing import Any, Final, NamedTuple
 
 from gateway.aio.http.client_session import ClientSession, HttpResponse
 from gateway.aio.pump import Owner, Pump
 from gateway.core.errors import LinkError
+
+_SLICE_BYTES: Final = 1 << 16
+
+
+class StreamedBody(NamedTuple):
+    """A request body that need not fit in memory. `chunks` is called for each attempt."""
+
+    size_bytes: int
+    chunks: Callable[[], AsyncGenerator[bytes]]
 
 
 class NoResponseError(LinkError):
@@ -40,21 +50,33 @@ class HttpClient:
             self._connection = await self._connect(receiver), receiver
 
     async def request(
-        self, method: str, target: str, headers: Iterable[tuple[str, str]], body: bytes, *, timeout_s: float
+        self,
+        method: str,
+        target: str,
+        headers: Iterable[tuple[str, str]],
+        body: bytes | StreamedBody,
+        *,
+        timeout_s: float,
     ) -> HttpResponse:
         """Send a request, which must have a Host field, and return its response.
 
         Raises `LinkError` if it cannot connect, `NoResponseError` if the connection is lost or the response
         is
-        invalid, and `TimeoutError` if the response is not complete `timeout_s` after connecting.
+        invalid, and `TimeoutError` if the response is not complete `timeout_s` after connecting. For a
+        `StreamedBody`, the timeout restarts whenever the server has taken more data.
         """
         is_reused = self._is_reusable()
         await self.connect()
         assert self._connection is not None
         pump, receiver = self._connection
-        receiver.session.request(method, target, headers, body)
         response = receiver.response
         try:
+            if isinstance(body, StreamedBody):
+                length = "Content-Length", str(body.size_bytes)
+                receiver.session.start_request(method, target, [*headers, length])
+                await self._upload(pump, receiver, body, timeout_s)
+            else:
+                receiver.session.request(method, target, headers, body)
             pump.flush()
             ends: list[asyncio.Future[Any]] = [response, pump.lost]
             await asyncio.wait(ends, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
@@ -72,6 +94,33 @@ class HttpClient:
                 f"{self._address}: {pump.lost.result()} before the response", was_kept=is_reused
             )
         raise TimeoutError(f"{self._address}: no response within {timeout_s:g} s")
+
+    async def _upload(self, pump: Pump, receiver: _Receiver, body: StreamedBody, timeout_s: float) -> None:
+        """Send a body as fast as the server takes it. Stop early if it responds or disconnects."""
+        session, taken = receiver.session, asyncio.Event()
+        session.on_taken = taken.set
+        async with contextlib.aclosing(body.chunks()) as chunks:
+            async for chunk in chunks:
+                for start in range(0, len(chunk), _SLICE_BYTES):
+                    if session.has_unsent:
+                        taken.clear()
+                        waiter = asyncio.ensure_future(taken.wait())
+                        ends: list[asyncio.Future[Any]] = [waiter, receiver.response, pump.lost]
+                        pump.flush()
+                        try:
+                            done, _ = await asyncio.wait(
+                                ends, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED
+                            )
+                        finally:
+                            waiter.cancel()
+                        if not done:
+                            raise TimeoutError(f"{self._address}: took no data for {timeout_s:g} s")
+                    if receiver.response.done() or pump.lost.done():
+                        return
+                    session.send_body(chunk[start : start + _SLICE_BYTES])
+                    pump.flush()
+        if not receiver.response.done() and not pump.lost.done():
+            session.end_request()
 
     def close(self) -> None:
         """Close the connection, if any. The next request opens a new one."""

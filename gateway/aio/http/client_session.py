@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from http import HTTPStatus
 from typing import Final
 
@@ -46,6 +46,7 @@ class ClientSession:
         self._http: Final = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEADER_BYTES_MAX)
         self._body_bytes_max: Final = body_bytes_max
         self._to_send: list[bytes] = []
+        self.on_taken: Callable[[], object] = lambda: None  # called when `to_send` takes queued bytes
         self._head: h11.Response | None = None
         self._body = bytearray()
         self._is_between_responses = False
@@ -61,11 +62,28 @@ class ClientSession:
         fields = [*headers]
         if body or method in {"POST", "PUT", "PATCH"}:
             fields.append(("Content-Length", str(len(body))))
-        request = h11.Request(method=method, target=target, headers=fields)
+        self.start_request(method, target, fields)
+        self.send_body(body)
+        self.end_request()
+
+    def start_request(self, method: str, target: str, headers: Iterable[tuple[str, str]]) -> None:
+        """Queue the head of a request. `headers` must include Content-Length if it has a body."""
+        request = h11.Request(method=method, target=target, headers=[*headers])
         self._to_send.append(self._http.send(request) or b"")
-        if body:
-            self._to_send.append(self._http.send(h11.Data(data=body)) or b"")
+
+    def send_body(self, data: bytes) -> None:
+        """Queue the next part of the request's body."""
+        if data:
+            self._to_send.append(self._http.send(h11.Data(data=data)) or b"")
+
+    def end_request(self) -> None:
+        """Queue the end of the request."""
         self._to_send.append(self._http.send(h11.EndOfMessage()) or b"")
+
+    @property
+    def has_unsent(self) -> bool:
+        """Whether queued bytes are waiting for `to_send`."""
+        return bool(self._to_send)
 
     # Session
 
@@ -83,6 +101,8 @@ class ClientSession:
     def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - as above
         """Return the queued request bytes, and clear the queue."""
         queued, self._to_send = self._to_send, []
+        if queued:
+            self.on_taken()
         return queued
 
     def sent(self, now_ns: int) -> list[HttpResponse]:  # noqa: ARG002 - as above
