@@ -13,9 +13,13 @@ from typing import Any, Final, TypeAlias
 # Limit (Documents): Size of a text that a regular expression searches, and of the result of a replacement.
 # Beyond: The document is dead-lettered.
 TEXT_BYTES_MAX: Final = 16 << 20
+# Limit (Documents): Length of a text times the size of the compiled pattern, in a replacement. Most patterns
+# have a size below 100, and a Unicode class such as `\pL` adds about 1,200.
+# Beyond: The document is dead-lettered.
+SEARCH_STEPS_MAX: Final = 2_000_000_000
 _QUICK_STEPS_MAX: Final = 200_000  # about a millisecond
 _MEMORY_BYTES_MAX: Final = 2 << 20  # for the compiled pattern and its cache of states
-_REFERENCE: Final = re.compile(r"\$(?:(\d)|\{(\w+)\}|(\$))?", re.ASCII)
+_REFERENCE: Final = re.compile(r"\$(?:(\d\d?)|\{(\w+)\}|<(\w+)>|(\$))?", re.ASCII)
 _BACKTRACKING: Final = re.compile(r"\(\?<?[=!>]|\\[1-9]")
 _SURROGATES: Final = "surrogatepass"  # texts may hold undecodable bytes as lone surrogates
 
@@ -42,11 +46,12 @@ class RegularExpression:
             if _BACKTRACKING.search(pattern):
                 expected += ", which has no lookaround or backreferences: capture the context in a group"
             raise ValueError(f"found an invalid pattern ({reason}), expected {expected}") from None
-        self._program_size: Final[int] = self._compiled.programsize
+        self.groups: Final[int] = self._compiled.groups
+        self.program_size: Final[int] = self._compiled.programsize
 
     def is_quick(self, text: str) -> bool:
         """Return whether `replace` takes about a millisecond at most, even in the worst case."""
-        return len(text) ** 2 * self._program_size <= _QUICK_STEPS_MAX
+        return len(text) ** 2 * self.program_size <= _QUICK_STEPS_MAX
 
     def search(self, text: str) -> bool:
         """Return whether the pattern matches anywhere in the text."""
@@ -57,25 +62,26 @@ class RegularExpression:
         return self._compiled.fullmatch(_encode(text)) is not None
 
     def template(self, replacement: str) -> Template:
-        """Compile a replacement, in which `$1`, `${12}` and `${name}` are groups and `$$` is a dollar sign.
+        """Compile a replacement, in which `$1`, `$<name>` and `${name}` are groups and `$$` is a dollar sign.
 
-        Raises `ValueError` in the form "found …, expected …".
+        `$12` is group 12 if there is one, and otherwise group 1 and a 2. Raises `ValueError` in the form
+        "found …, expected …".
         """
         groups = {name.decode(): number for name, number in self._compiled.groupindex.items()}
-        groups |= {str(number): number for number in range(self._compiled.groups + 1)}
+        groups |= {str(number): number for number in range(self.groups + 1)}
         parts: list[bytes | int] = []
         end = 0
         for reference in _REFERENCE.finditer(replacement):
             parts.append(_encode(replacement[end : reference.start()]))
-            end, name = reference.end(), reference[1] or reference[2]
-            if reference[3]:
+            end, name = reference.end(), reference[1] or reference[2] or reference[3]
+            if reference[1] and name not in groups:
+                end, name = reference.start() + 2, name[0]
+            if reference[4]:
                 parts.append(b"$")
             elif name in groups:
                 parts.append(groups[name])
             else:
-                known = ", ".join(
-                    f"${key}" if len(key) == 1 and key.isdigit() else f"${{{key}}}" for key in groups
-                )
+                known = ", ".join(f"${key}" if key.isdigit() else f"$<{key}>" for key in groups)
                 raise ValueError(
                     f"found '{reference[0]}', expected a group of the pattern ({known}), or $$ for a "
                     "dollar sign"
@@ -89,6 +95,11 @@ class RegularExpression:
         when `time.thread_time()` passes `deadline_s`.
         """
         data, result, end = _encode(text), bytearray(), 0
+        if len(data) * self.program_size > SEARCH_STEPS_MAX:  # a search cannot be interrupted
+            raise ValueError(
+                f"found a text of {len(data):,} bytes, expected at most "
+                f"{SEARCH_STEPS_MAX // self.program_size:,} for a pattern of this complexity"
+            )
         for match in self._matches(data):
             if time.thread_time() > deadline_s:
                 raise TimeoutError

@@ -121,6 +121,10 @@ class Invocation:
         """
         return self._compile(self.arguments[number], self.source.kinds)
 
+    def compile_on_items(self, node: Node) -> Compiled:
+        """Compile part of an argument like `on_items`."""
+        return self._compile(node, self.source.kinds)
+
     def on_any(self, number: int) -> Compiled:
         """Compile an argument that is evaluated on items of any type, such as its own earlier results."""
         return self._compile(self.arguments[number], None)
@@ -129,11 +133,20 @@ class Invocation:
         """Compile an argument that is evaluated once, in the context of the call site."""
         return self._compile(self.arguments[number], self._outer)
 
-    def spread(self) -> Callable[[Items], Iterable[Items]]:
-        """Return a function that wraps each item as `$this`, adding `$index` if an argument uses it."""
-        if any(contains_variable(argument, "$index") for argument in self.arguments):
-            return lambda items: [IndexedItem(item, number) for number, item in enumerate(items)]
-        return zip
+    def spread(self) -> Callable[[Items, Context], Iterable[Items]]:
+        """Return a function that wraps each item as `$this`, adding `$index` if an argument uses it.
+
+        Each iteration counts towards the time limit.
+        """
+        has_index = contains_variable(tuple(self.arguments), "$index")
+
+        def each(items: Items, context: Context) -> Iterable[Items]:
+            tick = context.timer.tick
+            for number, item in enumerate(items):
+                tick(1)
+                yield IndexedItem(item, number) if has_index else (item,)
+
+        return each
 
     def type_name(self) -> str:
         """Return the type name that is the first argument, as in `ofType(Quantity)`.

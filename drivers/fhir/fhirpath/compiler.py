@@ -21,6 +21,7 @@ from drivers.fhir.fhirpath.equality import distinct, is_number
 from drivers.fhir.fhirpath.errors import EvaluationError, ExpressionError
 from drivers.fhir.fhirpath.functions import FUNCTIONS
 from drivers.fhir.fhirpath.functions.type_tests import as_type, is_type
+from drivers.fhir.fhirpath.limits import check_items
 from drivers.fhir.fhirpath.model import TypedValue, Types, ValueType
 from drivers.fhir.fhirpath.navigation import add_named
 from drivers.fhir.fhirpath.operators import (
@@ -43,7 +44,7 @@ from drivers.fhir.fhirpath.syntax import (
     Sign,
     TypeTest,
     Variable,
-    contains_variable,
+    variable_names,
 )
 
 _CONSTANTS: Final = {"%ucum": UCUM, "%sct": "http://snomed.info/sct", "%loinc": "http://loinc.org"}
@@ -71,9 +72,13 @@ class Compiler:
     def compile(self, node: Node, this: Kinds) -> Compiled:
         """Compile a node. `this` gives the possible types of `$this`. Raises `ExpressionError`."""
         compiled = self._compile_node(node, this)
-        if isinstance(node, Literal | Variable) or not _is_constant(node):
+        if isinstance(node, Literal):
             return compiled
-        return Compiled(_cache_per_resource(compiled.run), compiled.kinds)
+        if not isinstance(node, Variable) and _is_constant(node):
+            compiled = Compiled(_cache_per_resource(compiled.run), compiled.kinds)
+        elif isinstance(node, Child) or compiled.truth is not None:
+            return compiled  # the hot paths: `_child` meters itself, and a Boolean has metered operands
+        return Compiled(_metered(compiled.run), compiled.kinds)
 
     def _compile_node(self, node: Node, this: Kinds) -> Compiled:
         if isinstance(node, Literal):
@@ -118,6 +123,8 @@ class Compiler:
             for item in run(items, context):
                 if type(item) is TypedValue:
                     add_named(types, children, item, name)
+            if children:
+                context.timer.tick(len(children))
             return children
 
         if kinds is not None or node.source is not None or not name[0].isupper():
@@ -140,7 +147,8 @@ class Compiler:
         if function is None:
             raise ExpressionError(f"unknown function {node.name}()")
         if not function.least <= len(node.arguments) <= function.most:
-            expected = " or ".join(str(count) for count in sorted({function.least, function.most}))
+            separator = " or " if function.most - function.least == 1 else " to "
+            expected = separator.join(str(count) for count in sorted({function.least, function.most}))
             raise ExpressionError(
                 f"found {len(node.arguments)} arguments to {node.name}(), expected {expected}"
             )
@@ -248,6 +256,17 @@ def _constant_url(name: str) -> str:
     return result
 
 
+def _metered(run: Run) -> Run:
+    """Wrap an expression so that the size of its result counts towards the time limit."""
+
+    def metered(items: Items, context: Context) -> Items:
+        result = run(items, context)
+        context.timer.tick(len(result) + 1)
+        return result
+
+    return metered
+
+
 def _cache_per_resource(run: Run) -> Run:
     """Wrap an expression so that it is evaluated only once per resource."""
 
@@ -255,9 +274,14 @@ def _cache_per_resource(run: Run) -> Run:
         cached = context.constants.get(run)
         if cached is None:
             cached = context.constants[run] = run(items, context)
+            context.spend(len(cached) // 8)  # the result stays in memory
         return cached
 
     return once
+
+
+def _is_constant_variable(name: str) -> bool:
+    return name in {"%resource", "%rootResource"} or bool(_constant_url(name))
 
 
 def _is_constant(node: Node | None) -> bool:
@@ -265,15 +289,18 @@ def _is_constant(node: Node | None) -> bool:
     if isinstance(node, Literal):
         return True
     if isinstance(node, Variable):
-        return node.name in {"%resource", "%rootResource"} or bool(_constant_url(node.name))
+        return _is_constant_variable(node.name)
     if isinstance(node, Call):
         function = FUNCTIONS.get(node.name)
         is_iterating = function is not None and function.is_iterating
         return (
             _is_constant(node.source)
             and (is_iterating or all(_is_constant(argument) for argument in node.arguments))
-            and not contains_variable(node.arguments, "%context")
-            and not contains_variable(node.arguments, "$total")
+            and node.name != "defineVariable"
+            and all(
+                name in {"$this", "$index"} or _is_constant_variable(name)
+                for name in variable_names(node.arguments)
+            )
         )
     if isinstance(node, Child):
         return _is_constant(node.source)
@@ -304,9 +331,15 @@ def _union(operands: list[Compiled]) -> Compiled:
         if None in kinds
         else frozenset(kind for operand_kinds in kinds if operand_kinds is not None for kind in operand_kinds)
     )
-    return Compiled(
-        lambda items, context: distinct([item for run in runs for item in run(items, context)]), joined
-    )
+
+    def union(items: Items, context: Context) -> Items:
+        result: list[Any] = []
+        for run in runs:
+            result += run(items, context)
+            check_items(result)
+        return distinct(result)
+
+    return Compiled(union, joined)
 
 
 def _child_types(source: Kinds, name: str) -> Kinds:

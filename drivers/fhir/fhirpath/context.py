@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from drivers.fhir.fhirpath.errors import UndecidableError
+from drivers.fhir.fhirpath.errors import LimitError
+from drivers.fhir.fhirpath.limits import Timer
 from drivers.fhir.fhirpath.temporal import Temporal
 
 # Limit (FHIR): Values that the FHIRPath invariants of one resource may visit.
 # Beyond: The remaining invariants are reported as not checked.
 STEPS_MAX: Final = 500_000
+_CHARACTERS_PER_STEP: Final = 64
 
 
 class Context:
@@ -21,7 +23,7 @@ class Context:
 
     __slots__ = (
         "conforms", "constants", "is_member", "now", "resolve", "resource", "root", "start", "steps_left",
-        "total", "variables",
+        "timer", "total", "variables",
     )  # fmt: skip
 
     def __init__(
@@ -33,7 +35,8 @@ class Context:
         is_member: Callable[[str, Any], bool | None] = lambda _value_set, _code: None,
         conforms: Callable[[Mapping[str, Any], str], bool | None] = lambda _value, _profile: None,
         variables: Mapping[str, Any] | None = None,
-        now: Temporal | None = None,
+        now: Temporal | Callable[[], Temporal | None] | None = None,
+        timer: Timer | None = None,
     ) -> None:
         """Create a context.
 
@@ -43,6 +46,9 @@ class Context:
         it. `is_member` returns whether a code, Coding or CodeableConcept (as JSON) is in the value set with
         this URL. `conforms` returns whether a resource or element conforms to the profile with this URL. The
         last two return None if the result cannot be determined.
+
+        `now` is the current time, or a function that is called once to get it. The resources of one document
+        share a `timer`.
         """
         self.resource: Final = resource
         self.root: Final = resource if root is None else root
@@ -51,15 +57,24 @@ class Context:
         self.conforms: Final = conforms
         self.variables: Final = dict(variables or {})
         self.constants: Final[dict[Any, Any]] = {}
-        self.now: Final = now
+        self.now = now
+        self.timer: Final = timer or Timer()
         self.start: Sequence[Any] = ()  # %context
         self.total: Sequence[Any] = ()
         self.steps_left = STEPS_MAX
 
+    def current_time(self) -> Temporal | None:
+        """Return the current time, which is the same for all expressions, or None if it is unknown."""
+        if callable(self.now):
+            self.now = self.now()
+        return self.now
+
+    def spend_text(self, text: str) -> None:
+        """Deduct the memory of a new string from the evaluation budget."""
+        self.spend(len(text) // _CHARACTERS_PER_STEP)
+
     def spend(self, steps: int) -> None:
-        """Deduct steps from the evaluation budget. Raises `UndecidableError` when it is exhausted."""
+        """Deduct steps from the evaluation budget. Raises `LimitError` when it is exhausted."""
         self.steps_left -= steps
         if self.steps_left < 0:
-            raise UndecidableError(
-                f"found more than {STEPS_MAX} evaluation steps, expected a smaller resource"
-            )
+            raise LimitError(f"found more than {STEPS_MAX} evaluation steps, expected a smaller resource")

@@ -6,11 +6,13 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from decimal import Decimal
+from fractions import Fraction
 from typing import Any, Final
 
 from drivers.fhir.fhirpath.errors import EvaluationError
+from drivers.fhir.fhirpath.limits import check_digits
 from drivers.fhir.fhirpath.model import TypedValue, system_value
-from drivers.fhir.fhirpath.quantity import Quantity, quantity_key
+from drivers.fhir.fhirpath.quantity import Quantity, in_coarser_unit, quantity_key
 from drivers.fhir.fhirpath.quantity import compare as compare_quantities
 from drivers.fhir.fhirpath.temporal import Temporal
 
@@ -126,10 +128,12 @@ def are_equivalent(left: Any, right: Any) -> bool:
     if isinstance(left, Temporal) and isinstance(right, Temporal):
         return (left.kind == "Time") == (right.kind == "Time") and left.compare(right) == 0
     if isinstance(left, Quantity) and isinstance(right, Quantity):
-        return compare_quantities(left, right, is_loose=True) == 0
+        first, second = in_coarser_unit(left, right)
+        return first is not None and second is not None and are_equivalent(first.value, second.value)
     if is_number(left) and is_number(right):
+        check_digits(left, right)
         digits = min(_decimals(left), _decimals(right))
-        return bool(round(Decimal(left), digits) == round(Decimal(right), digits))
+        return bool(round(Fraction(left), digits) == round(Fraction(right), digits))
     return bool(_equivalence_key(left) == _equivalence_key(right))
 
 

@@ -13,6 +13,10 @@ class UndecidableError(Exception):
     """
 
 
+class LimitError(UndecidableError):
+    """Evaluation needs more time or memory than `limits` and `context` allow."""
+
+
 class EvaluationError(UndecidableError):
     """The expression cannot be evaluated for this value: it has the wrong type, or several items where one is
     required.

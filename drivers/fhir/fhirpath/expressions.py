@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeVar
 
 from drivers.fhir.definitions.definitions import Definitions
-from drivers.fhir.fhirpath.closures import Truth, as_predicate
+from drivers.fhir.fhirpath.closures import Items, Truth, as_predicate
 from drivers.fhir.fhirpath.compiler import Compiler
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.errors import UndecidableError
+from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
 from drivers.fhir.fhirpath.model import TypedValue, ValueType, get_type_registry
 from drivers.fhir.fhirpath.parser import parse
 from drivers.fhir.fhirpath.syntax import contains_variable
+
+_Result = TypeVar("_Result")
 
 
 class Invariant:
@@ -40,10 +42,36 @@ class Invariant:
         this = (TypedValue(self._type, value, extras),)
         if self._has_context:
             context.start = this
-        try:
-            return self._truth(this, context) is True
-        except RecursionError:
-            raise UndecidableError("the nesting is too deep for this expression") from None
+        return _evaluate(self._truth, this, context) is True
+
+
+def _evaluate(run: Callable[[Items, Context], _Result], this: Items, context: Context) -> _Result:
+    context.timer.start()
+    try:
+        return run(this, context)
+    except RecursionError:
+        raise UndecidableError("the nesting is too deep for this expression") from None
+    except ArithmeticError:
+        raise UndecidableError("a number is outside the supported range") from None
+
+
+def compile_query(definitions: Definitions, type_name: str, expression: str) -> Callable[[Context], Items]:
+    """Compile an expression that returns a collection for the context's resource, which has this type.
+
+    Raises `ExpressionError`, also for an undefined element. The result raises `UndecidableError`.
+    """
+    types = get_type_registry(definitions)
+    type_ = types.at(type_name)
+    unknown: list[str] = []
+    run = Compiler(types, unknown=unknown).compile(parse(expression), frozenset({type_})).run
+    if unknown:
+        raise ExpressionError(unknown[0])
+
+    def query(context: Context) -> Items:
+        context.start = (TypedValue(type_, context.resource),)
+        return _evaluate(run, context.start, context)
+
+    return query
 
 
 def compile_invariant(definitions: Definitions, type_name: str, expression: str) -> Invariant:

@@ -14,6 +14,7 @@ from drivers.fhir.fhirpath.quantity import Quantity, from_element
 from drivers.fhir.fhirpath.temporal import Temporal
 
 _NO_CHILDREN: Final[Mapping[str, Any]] = {}
+_NAMES_CACHED_MAX: Final = 256  # per type; expressions in documents can use any number of unknown names
 
 
 class ValueType:
@@ -82,7 +83,8 @@ class ValueType:
             steps = tuple(
                 JsonKey(key, f"_{key}", child.type) for key, child in self.keys.items() if child.name == name
             )
-            self._steps[name] = steps
+            if steps or len(self._steps) < _NAMES_CACHED_MAX:
+                self._steps[name] = steps
         return steps
 
     def json_keys(self, name: str) -> frozenset[str]:

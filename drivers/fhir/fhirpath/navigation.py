@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from drivers.fhir.fhirpath.context import Context
+from drivers.fhir.fhirpath.limits import check_items
 from drivers.fhir.fhirpath.model import TypedValue, Types, ValueType
 
 _DIRECT_LOOKUP_KEYS_MAX: Final = 4
@@ -18,6 +19,7 @@ def add_elements(
     types: Types, result: list[Any], content: Mapping[str, Any], key: str, type_: ValueType
 ) -> None:
     """Append the elements under one JSON key to `result`. Values that do not match the type are skipped."""
+    check_items(result)
     value = content.get(key)
     if not type_.is_primitive:
         items = value if type(value) is list else (value,)

@@ -16,7 +16,8 @@ from drivers.fhir.fhirpath.equality import (
     equality_key,
     is_number,
 )
-from drivers.fhir.fhirpath.errors import EvaluationError, UndecidableError
+from drivers.fhir.fhirpath.errors import EvaluationError, LimitError, UndecidableError
+from drivers.fhir.fhirpath.limits import check_digits, check_length
 from drivers.fhir.fhirpath.quantity import CALENDAR_UNITS, DURATIONS, Quantity, in_unit, multiply
 from drivers.fhir.fhirpath.quantity import divide as divide_quantities
 from drivers.fhir.fhirpath.temporal import Temporal
@@ -36,6 +37,8 @@ def compile_and_or(truths: list[Truth], *, decides: bool) -> Truth:
         for operand in truths:
             try:
                 value = operand(this, context)
+            except LimitError:
+                raise
             except UndecidableError as reason:
                 undecidable = reason
                 continue
@@ -92,9 +95,14 @@ def equals(left: Run, right: Run, *, wanted: bool, is_strict: bool) -> Truth:
 
 def equivalent(left: Run, right: Run, *, wanted: bool) -> Truth:
     """Compile `~`, or `!~` if `wanted` is False."""
-    return lambda this, context: (
-        are_collections_equivalent(left(this, context), right(this, context)) is wanted
-    )
+
+    def truth(this: Items, context: Context) -> bool:
+        lhs, rhs = left(this, context), right(this, context)
+        if len(lhs) == len(rhs):
+            context.spend(len(lhs) * (len(lhs) - 1) // 2)  # each item is searched for in the other collection
+        return are_collections_equivalent(lhs, rhs) is wanted
+
+    return truth
 
 
 def compile_comparison(left: Run, right: Run, sign: str, *, is_strict: bool) -> Truth:
@@ -145,6 +153,7 @@ def _concatenate(left: Any, right: Any) -> str:
     texts = ["" if value is None else value for value in (left, right)]
     if not all(isinstance(text, str) for text in texts):
         raise EvaluationError("found an operand of another type for &, expected strings")
+    check_length(sum(map(len, texts)))
     return "".join(texts)
 
 
@@ -157,7 +166,7 @@ def add(left: Any, right: Any) -> Any:
         other = in_unit(rhs, lhs.unit)
         return None if other is None else Quantity(lhs.value + other.value, lhs.unit)
     if isinstance(left, str) and isinstance(right, str):
-        return left + right
+        return _concatenate(left, right)
     return _numbers(python.add, left, right)
 
 
@@ -229,6 +238,10 @@ _ARITHMETIC: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
 }  # fmt: skip
 
 
+def _magnitude(value: Any) -> Any:
+    return value.value if isinstance(value, Quantity) else value
+
+
 def compile_arithmetic(left: Run, right: Run, sign: str) -> Compiled:
     """Compile an arithmetic operator. The result is `{}` if an operand is empty, except for `&`."""
     calculate = _ARITHMETIC[sign]
@@ -238,10 +251,14 @@ def compile_arithmetic(left: Run, right: Run, sign: str) -> Compiled:
         lhs, rhs = single(left(this, context)), single(right(this, context))
         if (lhs is None or rhs is None) and not accepts_empty:
             return ()
+        check_digits(_magnitude(lhs), _magnitude(rhs))
         try:
             result = calculate(lhs, rhs)
         except (InvalidOperation, DivisionByZero, Overflow):
             return ()
+        check_digits(_magnitude(result))
+        if isinstance(result, str | Quantity):
+            context.spend_text(result if isinstance(result, str) else result.unit)
         return () if result is None else (result,)
 
     return Compiled(run, frozenset())

@@ -11,6 +11,7 @@ import msgspec
 
 from drivers.fhir.fhirpath.errors import ExpressionError
 from drivers.fhir.fhirpath.lexer import Token, tokens, unquote
+from drivers.fhir.fhirpath.limits import DIGITS_MAX
 from drivers.fhir.fhirpath.quantity import CALENDAR_UNITS, Quantity
 from drivers.fhir.fhirpath.syntax import (
     Call,
@@ -28,6 +29,7 @@ from drivers.fhir.fhirpath.temporal import Temporal
 
 PARENTHESES_MAX: Final = 50
 DEPTH_MAX: Final = 100
+_CACHED_LENGTH_MAX: Final = 512  # a Questionnaire in a document can bring any number of long expressions
 _LEVELS: Final = (  # operators by precedence, lowest first
     {"implies"},
     {"or", "xor"},
@@ -44,14 +46,20 @@ _CHAINS: Final = frozenset({"and", "or", "|"})
 _PRECEDENCE: Final = {operator: level for level, operators in enumerate(_LEVELS) for operator in operators}
 
 
-@lru_cache(maxsize=1024)
 def parse(expression: str) -> Node:
     """Parse an expression and return its syntax tree. Raises `ExpressionError`."""
+    return _parse_cached(expression) if len(expression) <= _CACHED_LENGTH_MAX else _parse(expression)
+
+
+def _parse(expression: str) -> Node:
     parser = _Parser(expression)
     node = parser.operation(0)
     parser.expect("", "an operator or the end of the expression")
     _check_depth(node)
     return node
+
+
+_parse_cached: Final = lru_cache(maxsize=1024)(_parse)
 
 
 def _check_depth(root: Node) -> None:
@@ -162,6 +170,10 @@ class _Parser:
             if arguments:
                 self.expect(",")
             arguments.append(self._parse_nested(lambda: self.operation(0)))
+            if name == "sort" and self._token.kind == "name" and self._token.text in {"asc", "desc"}:
+                if self._token.text == "desc":
+                    arguments[-1] = Sign("-", arguments[-1])
+                self._next += 1
         self._next += 1
         return Call(source, name, tuple(arguments))
 
@@ -198,6 +210,8 @@ class _Parser:
 
     def _number(self, token: Token) -> Any:
         digits = token.text.removesuffix("L")
+        if len(digits) > DIGITS_MAX:
+            raise ExpressionError(f"the number at character {token.place} has more than {DIGITS_MAX} digits")
         unit = self._token
         if unit.kind == "text":
             self._next += 1

@@ -7,7 +7,8 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Any, Final, NamedTuple
 
-from drivers.fhir.fhirpath.units import Unit, read_unit
+from drivers.fhir.fhirpath.limits import is_too_long
+from drivers.fhir.fhirpath.units import CODE_LENGTH_MAX, Unit, read_unit
 
 UCUM: Final = "http://unitsofmeasure.org"
 _CALENDAR: Final = ("year", "month", "week", "day", "hour", "minute", "second", "millisecond")
@@ -57,6 +58,8 @@ def compare(left: Quantity, right: Quantity, *, is_loose: bool = False) -> int |
     lhs: Fraction | Decimal = left.value
     rhs: Fraction | Decimal = right.value
     if left.unit != right.unit:
+        if is_too_long(lhs) or is_too_long(rhs):
+            return None
         if not is_loose and (left.unit in _VARIABLE_LENGTH_UNITS) != (right.unit in _VARIABLE_LENGTH_UNITS):
             return None
         units = _unit(left.unit), _unit(right.unit)
@@ -69,11 +72,23 @@ def compare(left: Quantity, right: Quantity, *, is_loose: bool = False) -> int |
     return (lhs > rhs) - (lhs < rhs)
 
 
+def are_comparable(left: Quantity, right: Quantity) -> bool:
+    """Return whether two quantities have the same unit, or known units of the same dimension."""
+    return compare(Quantity(Decimal(1), left.unit), Quantity(Decimal(1), right.unit)) is not None
+
+
+def in_coarser_unit(left: Quantity, right: Quantity) -> tuple[Quantity | None, Quantity | None]:
+    """Convert two quantities to the larger of their units. A result is None if that is impossible."""
+    order = compare(Quantity(Decimal(1), left.unit), Quantity(Decimal(1), right.unit), is_loose=True)
+    unit = left.unit if order == 1 else right.unit
+    return in_unit(left, unit), in_unit(right, unit)
+
+
 def quantity_key(quantity: Quantity) -> tuple[Any, ...]:
     """Return a hashable key that is equal for equal quantities."""
     if quantity.unit in _VARIABLE_LENGTH_UNITS:
         return (quantity.value * (12 if quantity.unit == "year" else 1), "month")
-    unit = _unit(quantity.unit)
+    unit = None if is_too_long(quantity.value) else _unit(quantity.unit)
     return (
         (quantity.value, quantity.unit) if unit is None else (unit.in_base(quantity.value), unit.dimensions)
     )
@@ -96,7 +111,7 @@ def in_unit(quantity: Quantity, unit: str) -> Quantity | None:
     if quantity.unit == unit:
         return quantity
     old, new = _unit(quantity.unit), _unit(unit)
-    if old is None or new is None or old.dimensions != new.dimensions:
+    if old is None or new is None or old.dimensions != new.dimensions or is_too_long(quantity.value):
         return None
     value = (old.in_base(quantity.value) - new.offset) / new.factor
     return Quantity(Decimal(value.numerator) / value.denominator, unit)
@@ -112,4 +127,4 @@ def _combine_units(left: str, right: str, operator: str) -> str:
 
 
 def _unit(code: str) -> Unit | None:
-    return read_unit(_UCUM_OF.get(code, code))
+    return None if len(code) > CODE_LENGTH_MAX else read_unit(_UCUM_OF.get(code, code))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, TypeAlias
 
 import msgspec
@@ -77,12 +78,18 @@ class TypeTest(msgspec.Struct, frozen=True):
 Node: TypeAlias = Literal | Variable | Child | Call | Index | Sign | Operation | Chain | TypeTest
 
 
+def variable_names(node: Any) -> Iterator[str]:
+    """Yield the name of each variable in a syntax tree."""
+    if isinstance(node, Variable):
+        yield node.name
+    elif isinstance(node, tuple):
+        for child in node:
+            yield from variable_names(child)
+    elif isinstance(node, msgspec.Struct) and not isinstance(node, Literal):
+        for field in node.__struct_fields__:
+            yield from variable_names(getattr(node, field))
+
+
 def contains_variable(node: Any, name: str) -> bool:
     """Return whether the variable occurs anywhere in a syntax tree."""
-    if isinstance(node, Variable):
-        return node.name == name
-    if isinstance(node, tuple):
-        return any(contains_variable(child, name) for child in node)
-    if isinstance(node, msgspec.Struct) and not isinstance(node, Literal):
-        return any(contains_variable(getattr(node, field), name) for field in node.__struct_fields__)
-    return False
+    return name in variable_names(node)

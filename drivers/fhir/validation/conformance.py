@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from drivers.fhir.fhirpath.limits import Timer
 from drivers.fhir.validation.locations import ElementPath, Steps
 
 if TYPE_CHECKING:
@@ -25,6 +26,8 @@ class Conformance:
         self._results: Final[dict[Key, bool | None]] = {}
         self._provisional: Final[list[Key]] = []  # results cached since the outermost check started
         self._depth = 0
+        self.timer: Final = Timer()  # shared by all FHIRPath evaluations, including those of probes
+        self.cache: Final[dict[Any, Any]] = {}  # indexes that checks build once per document
         self._unchecked: Final[dict[tuple[str, str], tuple[Any, Steps]]] = {}  # as in `Examination`
 
     def get_or_check(self, key: Key, examine: Callable[[], bool]) -> bool | None:

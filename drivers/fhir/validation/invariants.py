@@ -2,20 +2,37 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Final
 
 from drivers.fhir.definitions.structure import Constraint
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
 from drivers.fhir.fhirpath.expressions import compile_invariant
+from drivers.fhir.fhirpath.temporal import Temporal
 from drivers.fhir.validation.common_rules import COMMON_RULES, SHORTCUTS
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.locations import ElementPath
-from drivers.fhir.validation.objects import Check
+from drivers.fhir.validation.objects import Check, sibling_of
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
+
+_EARLIEST_YEAR: Final = 2025  # a device without a battery-backed clock starts long before this
+_ERRATA: Final[Mapping[str, str]] = {
+    "operator = 'exists' implies (answer is Boolean)": (  # que-7
+        "operator = 'exists' implies (answer is boolean)"
+    ),
+    "enableWhen.count() > 2 implies enableBehavior.exists()": (  # que-12
+        "enableWhen.count() > 1 implies enableBehavior.exists()"
+    ),
+    "($this as dateTime).toString().length() >= 8": (  # vs-1, us-core-1
+        "($this is dateTime and hasValue()) implies toString().length() >= 8"
+    ),
+}
+"""Corrections for R4 expressions that contradict the description of their invariant."""
 
 
 def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) -> Check:
@@ -34,7 +51,8 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
 
         return check_common
     try:
-        is_met = compile_invariant(compiler.definitions, type_name, constraint.expression)
+        expression = _ERRATA.get(constraint.expression, constraint.expression)
+        is_met = compile_invariant(compiler.definitions, type_name, expression)
     except ExpressionError as error:
         return _unsupported_check(key, _reason(str(error)))
 
@@ -45,7 +63,8 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
             return
         context = get_context(compiler, examination)
         try:
-            if is_met(value, context):
+            extras = None if type(value) is dict else sibling_of(path, examination)
+            if is_met(value, context, extras if type(extras) is dict else None):
                 return
         except UndecidableError as error:
             examination.cannot_check(path, f"rule {key}", _reason(str(error)))
@@ -71,6 +90,12 @@ def _reason(text: str) -> str:
     return f"it cannot be evaluated: {text.removeprefix('found ')}"
 
 
+def current_time() -> Temporal | None:
+    """Return the local time, or None if the clock has obviously not been set."""
+    now = datetime.fromtimestamp(time.time(), UTC).astimezone()
+    return Temporal.read(now.isoformat(timespec="milliseconds")) if now.year >= _EARLIEST_YEAR else None
+
+
 def get_context(compiler: Compiler, examination: Examination) -> Context:
     """Return the FHIRPath context of the current resource, creating it on first use."""
     scope = examination.scope
@@ -85,6 +110,8 @@ def get_context(compiler: Compiler, examination: Examination) -> Context:
             resolve=scope.resolve,
             is_member=compiler.value_sets.is_member,
             conforms=conforms,
+            now=current_time,
+            timer=examination.conformance.timer,
         )
     context: Context = scope.context
     return context

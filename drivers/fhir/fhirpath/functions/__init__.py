@@ -16,6 +16,7 @@ from drivers.fhir.fhirpath.functions import (
     filtering,
     mathematics,
     resources,
+    sorting,
     strings,
     subsetting,
     times,
@@ -25,6 +26,7 @@ from drivers.fhir.fhirpath.functions import (
 FUNCTIONS: Final[Mapping[str, Function]] = {
     **existence.FUNCTIONS,
     **filtering.FUNCTIONS,
+    **sorting.FUNCTIONS,
     **subsetting.FUNCTIONS,
     **conversion.FUNCTIONS,
     **strings.FUNCTIONS,

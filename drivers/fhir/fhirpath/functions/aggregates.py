@@ -10,7 +10,7 @@ from typing import Any, Final
 from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import compare
-from drivers.fhir.fhirpath.errors import UndecidableError
+from drivers.fhir.fhirpath.errors import EvaluationError, UndecidableError
 from drivers.fhir.fhirpath.model import system_value
 from drivers.fhir.fhirpath.operators import add, divide
 
@@ -23,7 +23,7 @@ def _aggregate(call: Invocation) -> Compiled:
         outer = context.total
         try:
             total: Items = start(this, context) if start else ()
-            for item in spread(run(this, context)):
+            for item in spread(run(this, context), context):
                 context.total = total
                 total = step(item, context)
             return total
@@ -39,6 +39,8 @@ def _aggregate_function(calculate: Callable[[list[Any]], Any]) -> Function:
 
         def calculated(this: Items, context: Context) -> Items:
             values = [system_value(item) for item in run(this, context)]
+            if calculate in {_sum, _average} and any(isinstance(value, str) for value in values):
+                raise EvaluationError(f"found a string before {call.name}(), expected numbers or quantities")
             result = calculate(values) if values and None not in values else None
             return () if result is None else (result,)
 
@@ -57,13 +59,17 @@ def _extreme(sign: int) -> Callable[[list[Any]], Any]:
     return lambda items: reduce(choose, items)
 
 
+def _sum(items: list[Any]) -> Any:
+    return reduce(add, items)
+
+
 def _average(items: list[Any]) -> Any:
-    return divide(reduce(add, items), Decimal(len(items)))
+    return divide(_sum(items), Decimal(len(items)))
 
 
 FUNCTIONS: Final[Mapping[str, Function]] = {
     "aggregate": Function(_aggregate, 1, 2, is_iterating=True),
-    "sum": _aggregate_function(lambda items: reduce(add, items)),
+    "sum": _aggregate_function(_sum),
     "min": _aggregate_function(_extreme(-1)),
     "max": _aggregate_function(_extreme(1)),
     "avg": _aggregate_function(_average),

@@ -20,6 +20,7 @@ from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import is_number
 from drivers.fhir.fhirpath.errors import EvaluationError
 from drivers.fhir.fhirpath.functions.strings import scalar_function
+from drivers.fhir.fhirpath.limits import check_digits
 from drivers.fhir.fhirpath.model import TypedValue
 from drivers.fhir.fhirpath.quantity import CALENDAR_UNITS, Quantity, in_unit
 from drivers.fhir.fhirpath.temporal import Temporal
@@ -60,6 +61,7 @@ def to_text(value: Any) -> str | None:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, Decimal):
+        check_digits(value)
         return f"{value:f}"
     return None if isinstance(value, TypedValue) else str(value)
 
@@ -104,6 +106,8 @@ def _iif(call: Invocation) -> Compiled:
 
     def iif(this: Items, context: Context) -> Items:
         items = run(this, context)
+        if len(items) > 1:
+            raise EvaluationError(f"found {len(items)} items, expected at most one before iif()")
         if is_true(items, context):
             return branches[0].run(items, context)
         return branches[1].run(items, context) if len(branches) > 1 else ()

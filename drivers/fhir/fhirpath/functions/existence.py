@@ -8,7 +8,7 @@ from typing import Final
 from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, as_predicate, of_truth
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import equality_key
-from drivers.fhir.fhirpath.errors import EvaluationError, UndecidableError
+from drivers.fhir.fhirpath.errors import EvaluationError, LimitError, UndecidableError
 from drivers.fhir.fhirpath.model import system_value
 from drivers.fhir.fhirpath.operators import compile_not
 
@@ -21,10 +21,12 @@ def _exists(call: Invocation) -> Compiled:
 
     def exists(this: Items, context: Context) -> bool:
         undecidable: UndecidableError | None = None
-        for item in spread(run(this, context)):
+        for item in spread(run(this, context), context):
             try:
                 if matches(item, context):
                     return True
+            except LimitError:
+                raise
             except UndecidableError as reason:
                 undecidable = reason
         if undecidable is not None:
@@ -48,10 +50,12 @@ def _all(call: Invocation) -> Compiled:
 
     def every(this: Items, context: Context) -> bool:
         undecidable: UndecidableError | None = None
-        for item in spread(run(this, context)):
+        for item in spread(run(this, context), context):
             try:
                 if not matches(item, context):
                     return False
+            except LimitError:
+                raise
             except UndecidableError as reason:
                 undecidable = reason
         if undecidable is not None:

@@ -5,25 +5,36 @@ FHIRPath N1, "Filtering and Projection"; `extension` is from FHIR.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, as_predicate
+from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, Run, as_predicate
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import equality_key
 from drivers.fhir.fhirpath.errors import ExpressionError
+from drivers.fhir.fhirpath.limits import check_items
 from drivers.fhir.fhirpath.model import TypedValue
 from drivers.fhir.fhirpath.navigation import add_named
 from drivers.fhir.fhirpath.syntax import Literal
+
+_STEPS_PER_ROUND: Final = 10  # of repeat(), whose rounds cost more than their items
 
 
 def _where(call: Invocation) -> Compiled:
     run, matches, spread = call.source.run, as_predicate(call.on_items(0)), call.spread()
 
     def where(this: Items, context: Context) -> Items:
-        return [item[0] for item in spread(run(this, context)) if matches(item, context)]
+        return [item[0] for item in spread(run(this, context), context) if matches(item, context)]
 
     return Compiled(where, call.source.kinds)
+
+
+def _project(project: Run, items: Iterable[Items], context: Context) -> list[Any]:
+    result: list[Any] = []
+    for item in items:
+        result += project(item, context)
+        check_items(result)
+    return result
 
 
 def _select(call: Invocation) -> Compiled:
@@ -31,7 +42,7 @@ def _select(call: Invocation) -> Compiled:
     project = projection.run
 
     def select(this: Items, context: Context) -> Items:
-        return [projected for item in spread(run(this, context)) for projected in project(item, context)]
+        return _project(project, spread(run(this, context), context), context)
 
     return Compiled(select, projection.kinds)
 
@@ -46,8 +57,8 @@ def _repeat(*, is_distinct: bool) -> Function:
             seen: set[Any] = set()
             waiting = run(this, context)
             while waiting:
-                context.spend(len(waiting))
-                new = [projected for item in spread(waiting) for projected in project(item, context)]
+                context.spend(len(waiting) + _STEPS_PER_ROUND)
+                new = _project(project, spread(waiting, context), context)
                 if is_distinct:
                     keys = {equality_key(projected): projected for projected in reversed(new)}
                     new = [projected for key, projected in reversed(keys.items()) if key not in seen]
@@ -93,6 +104,7 @@ def _define_variable(call: Invocation) -> Compiled:
     def define(this: Items, context: Context) -> Items:
         items = run(this, context)
         context.variables[key] = tuple(value(items, context))
+        context.spend(len(context.variables[key]))
         return items
 
     return Compiled(define, call.source.kinds)

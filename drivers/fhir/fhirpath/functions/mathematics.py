@@ -11,7 +11,8 @@ from drivers.fhir.fhirpath.closures import Function
 from drivers.fhir.fhirpath.equality import is_number
 from drivers.fhir.fhirpath.errors import EvaluationError
 from drivers.fhir.fhirpath.functions.strings import scalar_function
-from drivers.fhir.fhirpath.quantity import Quantity
+from drivers.fhir.fhirpath.limits import check_digits
+from drivers.fhir.fhirpath.quantity import Quantity, are_comparable
 
 DIGITS_MAX: Final = 28
 
@@ -22,6 +23,7 @@ def _numeric_function(calculate: Callable[..., Any], least: int = 0, most: int =
     def calculated(value: Any, *arguments: Any) -> Any:
         if not is_number(value) or not all(is_number(argument) for argument in arguments):
             raise EvaluationError("found a value of another type, expected a number")
+        check_digits(value, *arguments)
         try:
             result = calculate(value, *arguments)
         except (InvalidOperation, Overflow, OverflowError, ZeroDivisionError, ValueError):
@@ -39,6 +41,12 @@ def _abs(value: Any) -> Any:
     return abs(value)
 
 
+def _comparable(value: Quantity, other: Any) -> bool:
+    if not isinstance(other, Quantity):
+        raise EvaluationError("found an argument of another type for comparable(), expected a quantity")
+    return are_comparable(value, other)
+
+
 def _power(base: Any, exponent: Any) -> Any:
     if isinstance(base, int) and isinstance(exponent, int) and exponent >= 0:
         result = Decimal(base) ** exponent
@@ -54,6 +62,7 @@ def _round(value: Any, digits: int = 0) -> Any:
 
 FUNCTIONS: Final[Mapping[str, Function]] = {
     "abs": scalar_function(_abs, wants=object),
+    "comparable": scalar_function(_comparable, 1, 1, wants=Quantity),
     "ceiling": _numeric_function(math.ceil),
     "floor": _numeric_function(math.floor),
     "truncate": _numeric_function(math.trunc),

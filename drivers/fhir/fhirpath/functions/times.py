@@ -29,9 +29,10 @@ def _current_time_function(part: Callable[[Temporal], Temporal]) -> Function:
 
     def build(_call: Invocation) -> Compiled:
         def present(_this: Items, context: Context) -> Items:
-            if context.now is None:
+            now = context.current_time()
+            if now is None:
                 raise UndecidableError("the current time is not available")
-            return (part(context.now),)
+            return (part(now),)
 
         return Compiled(present, frozenset())
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, of_truth
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.errors import EvaluationError, ExpressionError
-from drivers.fhir.fhirpath.model import Child, TypedValue, Types, ValueType, system_type
+from drivers.fhir.fhirpath.model import Child, TypedValue, Types, ValueType, system_type, values
 from drivers.fhir.fhirpath.quantity import Quantity
 
 _SYSTEM: Final = frozenset(
@@ -35,7 +35,7 @@ def type_test(types: Types, name: str) -> tuple[Callable[[Any], bool], frozenset
             return fhir_type.name in item.type.names
 
         return is_of_type, frozenset({kind}) if not kind.is_abstract else None
-    if namespace in {"", "System"} and short_name in _SYSTEM:
+    if namespace == "System" or (not namespace and short_name in _SYSTEM):
         return (
             lambda item: type(item) is not TypedValue and short_name in {system_type(item), "Any"},
             frozenset(),
@@ -60,10 +60,27 @@ def is_type(types: Types, source: Compiled, name: str) -> Compiled:
 def as_type(types: Types, source: Compiled, name: str) -> Compiled:
     """Compile a filter by type.
 
-    It accepts several items, because FHIR invariants such as dom-3 use `as` that way.
+    It accepts several items, because FHIR invariants such as dom-3 use `as` that way. Unlike `is`, it
+    treats the primitive types as unrelated: a `code` is not selected as a `string`.
     """
     matches, kinds = type_test(types, name)
     run = source.run
+    primitive = next((kind.name for kind in kinds or () if kind.is_primitive), None)
+    if primitive is not None:
+        return Compiled(
+            lambda this, context: [
+                item
+                for item in run(this, context)
+                if type(item) is TypedValue and item.type.name == primitive
+            ],
+            kinds,
+        )
+    if (
+        name in _SYSTEM - {"Any"} and kinds == frozenset()
+    ):  # an unqualified system type converts FHIR primitives
+        return Compiled(
+            lambda this, context: [value for value in values(run(this, context)) if matches(value)], kinds
+        )
     return Compiled(lambda this, context: [item for item in run(this, context) if matches(item)], kinds)
 
 

@@ -154,6 +154,21 @@ def evaluate(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]
         ("'abc'.substring(1, 1) + 'abc'.substring(3)", []),
         ("'a,b'.split(',').join('-')", ["a-b"]),
         ("'ab12'.matches('[0-9]+')", [True]),
+        ("'AB'.matches('^ab$', 'i')", [True]),
+        ("'é'.matches('^\\\\u00e9$')", [True]),
+        ("'ab'.replaceMatches('', 'x')", ["ab"]),
+        ("(3 | 1 | 2).sort()", [1, 2, 3]),
+        ("name.given.sort($this desc)", ["Peter", "Peter", "Jim", "James"]),
+        ("name.given.sort(length(), -$this)", ["Jim", "Peter", "Peter", "James"]),
+        ("name.sort(use asc).select(given.first())", ["Peter", "Peter", "Jim"]),
+        ("(1 'kg' | 2 'g').sort()", ["2 'g'", "1 'kg'"]),
+        ("(1 'cm').comparable(1 '[in_i]')", [True]),
+        ("(1 'cm').comparable(1 's')", [False]),
+        ("4 'g' ~ 4040 'mg'", [True]),
+        ("4.00 'g' ~ 4940 'mg'", [False]),
+        ("name.use.ofType(string)", []),
+        ("name.family as String", ["Chalmers"]),
+        ("(1 | 2).select(defineVariable('n').select(%resource.name.skip(%n).count()))", [2, 1]),
         ("'ab12'.matchesFull('[0-9]+')", [False]),
         ("'2012-03'.replaceMatches('^(\\\\d+)-(\\\\d+)$', '$2/$1')", ["03/2012"]),
         ("'\\u00e9\\'\\\\'", ["é'\\"]),
@@ -293,9 +308,8 @@ def test_untrusted_patterns_do_not_backtrack() -> None:
     assert evaluate(f"'{text}'.matches('^(a+)+$')") == [False]
     assert evaluate(f"'{text}'.matches('^(a|a)*$')") == [False]
     for pattern in ("(a+)+$", "(a|a)*$", "a*a*a*a*a*$"):
-        with pytest.raises(UndecidableError, match="could backtrack excessively"):
-            evaluate(f"'{text}'.replaceMatches('{pattern}', '')")
-    with pytest.raises(EvaluationError, match="invalid regular expression"):
+        assert evaluate(f"'{text}'.replaceMatches('{pattern}', '')") == [text]
+    with pytest.raises(EvaluationError, match="invalid pattern"):
         evaluate("'a'.matches('(')")
     assert time.process_time() - started < scaled_timeout(1)
 
