@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from drivers.fhir.definitions.standard import read_standard, standard_urls
@@ -13,16 +13,19 @@ CORE: Final = "http://hl7.org/fhir/StructureDefinition/"
 
 
 class Definitions:
-    """StructureDefinitions, ValueSets and CodeSystems by their canonical URL."""
+    """StructureDefinitions, ValueSets, CodeSystems and Questionnaires by their canonical URL."""
 
     def __init__(self, resources: Iterable[Mapping[str, Any]] = ()) -> None:
         """Add `resources` from user packages to the standard definitions.
 
         StructureDefinitions need snapshots.
         """
-        self._added: Final[dict[str, Mapping[str, Any]]] = {
-            resource["url"]: resource for resource in resources
-        }
+        self._added: Final[dict[str, Mapping[str, Any]]] = {}
+        self._versions: Final[dict[str, Mapping[str, Any]]] = {}  # keyed by `url|version`
+        for resource in resources:
+            self._added[resource["url"]] = resource
+            if "version" in resource:
+                self._versions[f"{resource['url']}|{resource['version']}"] = resource
         self._structures: Final[dict[str, Structure]] = {}
 
     def urls(self) -> Iterable[str]:
@@ -34,6 +37,8 @@ class Definitions:
 
         Standard definitions are reduced.
         """
+        if canonical in self._versions:
+            return self._versions[canonical]
         url, _, version = canonical.partition("|")
         if version and canonical in standard_urls():
             url, version = canonical, ""  # old HL7 v2 tables have the version in their URL
@@ -54,6 +59,10 @@ class Definitions:
             if resource["resourceType"] == "ImplementationGuide"
             for entry in resource["global"]
         ]
+
+    def with_fallback(self, find: Callable[[str], Mapping[str, Any] | None]) -> Definitions:
+        """Return a view that also has the ValueSets that `find` returns. It is called for every lookup."""
+        return _WithFallback(self, find)
 
     def has(self, url: str) -> bool:
         """Return whether a definition exists.
@@ -83,6 +92,24 @@ class Definitions:
             return element.children
         structure = self.type(type_name)
         return {} if structure is None else structure.root.children
+
+
+class _WithFallback(Definitions):
+    def __init__(self, first: Definitions, find: Callable[[str], Mapping[str, Any] | None]) -> None:
+        super().__init__()
+        self._first: Final = first
+        self._find: Final = find
+
+    def resource(self, canonical: str) -> Mapping[str, Any] | None:
+        """Return a definition, or else a ValueSet of the fallback."""
+        definition, other = self._first.resource(canonical), self._find(canonical)
+        if definition is not None:
+            return definition
+        return other if other is not None and other.get("resourceType") == "ValueSet" else None
+
+    def has(self, url: str) -> bool:
+        """Return whether a definition exists, not counting the fallback."""
+        return self._first.has(url)
 
 
 @functools.cache

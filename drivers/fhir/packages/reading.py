@@ -30,7 +30,7 @@ class Package(NamedTuple):
     name: str
     version: str
     dependencies: Mapping[str, str]
-    definitions: Sequence[Resource]  # StructureDefinitions, ValueSets and CodeSystems
+    definitions: Sequence[Resource]  # StructureDefinitions, ValueSets, CodeSystems and Questionnaires
 
 
 class UserDefinitions(NamedTuple):
@@ -60,7 +60,9 @@ def read_package(path: Path) -> Package:
     except UnreadablePackageError as error:
         raise UnreadablePackageError(f"{path}: {error}") from None
     if not definitions:
-        raise UnreadablePackageError(f"{path}: no profiles, value sets or code systems found")
+        raise UnreadablePackageError(
+            f"{path}: no profiles, value sets, code systems or Questionnaires with a url found"
+        )
     dependencies = manifest.get("dependencies")
     return Package(
         str(manifest.get("name", path.name)),
@@ -94,7 +96,13 @@ def load_definitions(paths: Iterable[Path]) -> UserDefinitions:
     standard = standard_definitions()
     maker = SnapshotMaker(lambda url: by_url.get(url.partition("|")[0]) or standard.resource(url))
     usable: list[Resource] = []
-    for definition in by_url.values():
+    older_forms = [  # responses name a version, and stay in use after the form has been revised
+        definition
+        for package in packages
+        for definition in package.definitions
+        if definition["resourceType"] == "Questionnaire" and by_url[definition["url"]] is not definition
+    ]
+    for definition in (*older_forms, *by_url.values()):
         try:
             usable.append(_prepare_definition(definition, maker))
         except UnreadablePackageError as error:
@@ -110,6 +118,8 @@ def _prepare_definition(definition: Resource, maker: SnapshotMaker) -> Resource:
 
     Return other definitions unchanged.
     """
+    if definition["resourceType"] == "Questionnaire":
+        _check_questionnaire(definition)
     if definition["resourceType"] != "StructureDefinition":
         return definition
     _check_types(definition)
@@ -120,6 +130,15 @@ def _prepare_definition(definition: Resource, maker: SnapshotMaker) -> Resource:
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise _unusable(definition, error) from None
     return definition
+
+
+def _check_questionnaire(definition: Resource) -> None:
+    """Reject a Questionnaire with malformed items, whose rules would otherwise be skipped silently."""
+    for issue in standard_validator().examine(definition).faults:
+        is_malformed = issue.rule.startswith((*SHAPES, "elements ")) or issue.steps[-1] in {"linkId", "type"}
+        if is_malformed and not issue.is_warning and issue.steps[1:2] == ("item",):
+            detail = f"{format_path(issue.steps)}: found {issue.found}, expected {issue.expected}"
+            raise UnreadablePackageError(f"{definition['url']} is not a usable Questionnaire: {detail}")
 
 
 def _check_types(definition: Resource) -> None:
@@ -204,6 +223,8 @@ def _extract_definitions(resource: Resource) -> list[Resource]:
         ]
     if kind == "ImplementationGuide":
         return _global_profiles(resource)
+    if kind == "Questionnaire" and isinstance(resource.get("url"), str):
+        return [{name: value for name, value in resource.items() if name != "text"}]
     if kind not in {"StructureDefinition", "ValueSet", "CodeSystem"} or not isinstance(
         resource.get("url"), str
     ):

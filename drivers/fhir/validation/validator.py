@@ -16,6 +16,9 @@ from drivers.fhir.validation.examination import Examination, Probe, TooManyFindi
 from drivers.fhir.validation.locations import ElementPath, path_depth
 from drivers.fhir.validation.nested_resources import RESOURCES
 from drivers.fhir.validation.objects import ObjectRules
+from drivers.fhir.validation.questionnaires.conditions import check_questionnaire
+from drivers.fhir.validation.questionnaires.lookup import FormFinder
+from drivers.fhir.validation.questionnaires.responses import check_response
 from drivers.fhir.validation.scope import Scope, index_entries
 
 
@@ -29,6 +32,7 @@ class Validator:
         """
         self.definitions: Final = definitions or Definitions()
         self._compiler: Final = Compiler(self.definitions)
+        self._forms: Final = FormFinder(self.definitions)
         self._profiles: Final[dict[str, list[str]]] = {}
         for url in profiles:
             structure = self.definitions.type(url)
@@ -108,6 +112,10 @@ class Validator:
             rules.check(value, path, examination)
         if name == "StructureDefinition" and errors_before == examination.shape_errors:
             check_differential(value, path, examination)
+        if name == "Questionnaire":
+            check_questionnaire(value, path, examination)
+        elif name == "QuestionnaireResponse" and not isinstance(examination, Probe):
+            check_response(value, path, examination, self._forms)
         if "contained" in value:
             check_contained(value, path, examination)
         if name == "Bundle":

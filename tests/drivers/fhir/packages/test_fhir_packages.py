@@ -185,7 +185,7 @@ def test_definition_with_wrong_value_types_is_not_used(
         ({"C:\\a.json": PROFILE}, "the file 'C:\\\\a.json' has a path outside the package"),
         ({"package/package.json": {**MANIFEST, "fhirVersions": ["5.0.0"]}},
          "found a package for FHIR 5.0.0, expected 4.0 (R4)"),
-        ({"package/package.json": MANIFEST}, "no profiles, value sets or code systems found"),
+        ({"package/package.json": MANIFEST}, "no profiles, value sets, code systems or Questionnaires"),
         ({"a" * 2_000_000: b""}, "the archive has a file name of 20"),
         ({f"package/{number}.txt": b"" for number in range(30)}, "the package has more than 20 files"),
         ({"package/a.json": b" " * 3_000_000}, "the unpacked package is larger than 1000000 bytes"),
