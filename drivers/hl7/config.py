@@ -1,23 +1,31 @@
-"""Configuration models for sources and destinations of HL7 v2 over MLLP."""
+"""Configuration models for sources and destinations of HL7 v2 over MLLP or HTTP."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import BeforeValidator, Field
 
 from drivers.hl7.wire.acks import AckMode
 from drivers.hl7.wire.message import CHARACTER_SETS
+from gateway.config.certificate_keys import CERTIFICATE_KEYS
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel
 from gateway.config.form_hints import FormHints
 from gateway.config.kinds import DocumentModels
-from gateway.config.networks import NetworkField
+from gateway.config.networks import NetworkField, is_local
 from gateway.config.scalars import choice, format_value
 from gateway.config.tls_keys import TlsKeys
-from gateway.config.values import Duration, Host, HostPort, Size, fault
+from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, fault
+from gateway.config.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
+from gateway.core.errors import Problem
 
 PORT: Final = 2575  # the IANA port for hl7
 TYPE: Final = "hl7v2"
+_HTTP_SOURCE_KEYS: Final = ("path", "username", "password_file", "token_file")
+_HTTP_DESTINATION_KEYS: Final = tuple(
+    key for key in WebClientKeys.model_fields if key not in {"url", *CERTIFICATE_KEYS}
+)
 
 
 def _character_set(value: object) -> object:
@@ -28,19 +36,38 @@ def _character_set(value: object) -> object:
 
 
 class Hl7Source(TlsKeys, SourceModel):
-    """A source that receives HL7 v2 messages over MLLP. Each message is on disk before it is acknowledged."""
+    """A source that receives HL7 v2 messages over MLLP or HTTP. Each is on disk before it is acknowledged."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="HL7 v2", common=("listen", "allow"), examples={"listen": "0.0.0.0:2575"}
+        title="HL7 v2",
+        common=("listen", "protocol", "allow"),
+        examples={"listen": "0.0.0.0:2575"},
+        shown_if=dict.fromkeys(_HTTP_SOURCE_KEYS, ("protocol", "http")),
     )
-
-    needed: ClassVar[tuple[str, ...]] = ("ca", "cert", "key_file")
 
     driver: Literal["hl7"] = Field(description="The source's driver.")
     type: Literal["hl7v2"] = Field(TYPE, description="Always hl7v2.")
     listen: Annotated[HostPort, Host(default_port=PORT, port_low=0)] = Field(
         description="Address and port to listen on; `0.0.0.0` means all interfaces. The default port "
         f"is {PORT}."
+    )
+    protocol: Literal["mllp", "http"] = Field(
+        "mllp", description="mllp, or http: each message is the body of a POST request."
+    )
+    path: str | None = Field(
+        None,
+        pattern=r"^/[^?#\s]*$",
+        max_length=1024,
+        description="With http: the path to which senders post, such as /lab/adt. Default: any path.",
+    )
+    username: Text | None = Field(
+        None, min_length=1, description="With http: the user name that senders use for Basic authentication."
+    )
+    password_file: Annotated[str, FileRef(secret=True)] | None = Field(
+        None, description="File with the password of `username`, or credential:NAME."
+    )
+    token_file: Annotated[str, FileRef(secret=True)] | None = Field(
+        None, description="With http: file with the bearer token that senders use, or credential:NAME."
     )
     allow: list[NetworkField] = Field(
         default_factory=list, description="Networks from which senders may connect. Default: all."
@@ -59,7 +86,7 @@ class Hl7Source(TlsKeys, SourceModel):
         description="Idle timeout: a connection is closed after this time without data. 0s disables it.",
     )
     # Limit (HL7): Size of a message at a source.
-    # Beyond: The connection is closed.
+    # Beyond: The connection is closed; over HTTP, with status 413.
     # Key: `message_max` of the source
     # Value: 50 MB
     message_max: Annotated[int, Size("1kB", "1GB")] = Field(
@@ -84,19 +111,52 @@ class Hl7Source(TlsKeys, SourceModel):
     )
 
     def place(self) -> str | None:
-        return f"mllp {self.listen}" if self.listen.port else None
+        return f"{self.protocol} {self.listen}" if self.listen.port else None
+
+    def files(self) -> tuple[str, ...]:
+        return (*super().files(), *filter(None, (self.password_file, self.token_file)))
+
+    def problems(self) -> Iterable[Problem]:
+        yield from super().problems()
+        is_http = self.protocol == "http"
+        if self.transport == "tls":
+            reason = "TLS needs the gateway's certificate" if is_http else "mutual TLS is required"
+            for key in ("cert", "key_file") if is_http else CERTIFICATE_KEYS:
+                if getattr(self, key) is None:
+                    yield Problem((), f"no '{key}'", f"{key}: {reason}")
+        for key in () if is_http else _HTTP_SOURCE_KEYS:
+            if getattr(self, key) is not None:
+                yield Problem((key,), f"{key} with MLLP", f"no {key}, or protocol: http")
+        if (self.username is None) != (self.password_file is None):
+            yield Problem((), "only one of username and password_file", "both or neither")
+        if ":" in (self.username or ""):  # RFC 7617, section 2
+            yield Problem(("username",), "a user name with a colon", "none: Basic login cannot send it")
+
+    def weaknesses(self) -> Iterator[Problem]:
+        """Yield a warning if a secret crosses the network unencrypted."""
+        if (self.username or self.token_file) and self.transport != "tls" and not is_local(self.listen.host):
+            found = f"unencrypted HTTP on {self.listen}: the password or token can be intercepted"
+            yield Problem(("listen",), found, "transport: tls, or 127.0.0.1 behind a TLS proxy")
 
 
-class Hl7Destination(TlsKeys, DestinationModel):
-    """A receiver of HL7 v2 messages over MLLP. Each message is resent until the receiver acknowledges it."""
+class Hl7Destination(TlsKeys, WebClientKeys, DestinationModel):
+    """A receiver of HL7 v2 messages over MLLP or HTTP. Each message is resent until it is acknowledged."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="HL7 v2", common=("host",), examples={"host": "10.0.0.9:2575"}
+        title="HL7 v2", common=("host", "url"), examples={"host": "10.0.0.9:2575"}
     )
 
     driver: Literal["hl7"] = Field(description="The destination's driver.")
-    host: Annotated[HostPort, Host(default_port=PORT)] = Field(
-        description=f"Address of the receiver. The default port is {PORT}."
+    host: Annotated[HostPort, Host(default_port=PORT)] | None = Field(
+        None, description=f"Address of an MLLP receiver. The default port is {PORT}. Required without `url`."
+    )
+    url: Url = Field("", description="URL of a receiver of HL7 over HTTP, instead of `host`.")
+    ca: Annotated[str, FileRef()] | None = Field(
+        None,
+        description="CA certificates that verify the receiver (PEM). Default: the system's.",
+    )
+    cert: Annotated[str, FileRef()] | None = Field(
+        None, description="The gateway's certificate (PEM), with tls or https."
     )
     connections: int = Field(
         1,
@@ -135,12 +195,40 @@ class Hl7Destination(TlsKeys, DestinationModel):
         "always done for messages from files.",
     )
 
+    @property
+    def receiver(self) -> HostPort:
+        """The receiver's address, from `host` or `url`."""
+        return self.host or self.address.host
+
     def place(self) -> str | None:
-        return f"mllp {self.host}"
+        return f"{'http' if self.url else 'mllp'} {self.receiver}"
+
+    def files(self) -> tuple[str, ...]:
+        secrets = [getattr(self, key) for key in SECRET_FILE_KEYS]
+        return (*super().files(), *filter(None, (*secrets, self.proxy and self.proxy.password_file)))
+
+    def problems(self) -> Iterable[Problem]:
+        if not self.url:
+            yield from super().problems()
+            if self.host is None:
+                yield Problem((), "no 'host'", "host for MLLP, or url for HL7 over HTTP")
+            for key in _HTTP_DESTINATION_KEYS:
+                if getattr(self, key):
+                    yield Problem((key,), f"{key} with MLLP", f"no {key}, or url instead of host")
+            return
+        yield from self.client_problems()
+        for key in ("host", "transport", "empty_msa_2"):
+            if getattr(self, key) != type(self).model_fields[key].default:
+                yield Problem((key,), f"{key} together with url", f"no {key}: it applies only to MLLP")
+
+    def weaknesses(self) -> Iterator[Problem]:
+        """Yield a warning if a secret crosses the network unencrypted."""
+        return self.plaintext_problems(is_local)
 
     def probe_target(self) -> ProbeTarget | None:
         files = self.ca, self.cert, self.key_file
-        return ProbeTarget(self.host.host, self.host.port, self.transport == "tls", files)
+        has_tls = self.address.scheme == "https" if self.url else self.transport == "tls"
+        return ProbeTarget(self.receiver.host, self.receiver.port, has_tls, files, proxy=self.proxy)
 
     def at_once(self) -> int:
         return self.connections

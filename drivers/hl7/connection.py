@@ -64,7 +64,7 @@ class ReceiverConnection:
         self._is_prompt = True  # so far, each AA that was due arrived within SILENCE_S of its CA
         self._is_commit_only = True  # so far, the receiver has sent nothing but CA
         self._client: Final = MllpClient(
-            model.host,
+            model.receiver,
             tls_files(model) if model.transport == "tls" else None,
             take=self._on_ack,
             clock=clock,
@@ -187,7 +187,7 @@ class ReceiverConnection:
         copies = self._model.copies
         if copies and exchange.copies >= copies:
             exchange.copies = 0  # start counting again once an operator has released the queue
-            reason = f"{self._model.host} did not acknowledge {copies} copies of one message"
+            reason = f"{self._model.receiver} did not acknowledge {copies} copies of one message"
             raise HoldQueue(reason + _unmatched_hint(exchange))
         was_connected = self._client.is_connected
         trusts_silence = not exchange.is_ack_required and self._model.ack_mode != "none"
@@ -216,14 +216,14 @@ class ReceiverConnection:
             # A receiver that closes with unread data resets the connection instead.
             if not trusts_silence or pump.lost.result() != CLOSED_BY_PEER:
                 raise LinkError(
-                    f"{self._model.host}: {pump.lost.result()} before the acknowledgement arrived"
+                    f"{self._model.receiver}: {pump.lost.result()} before the acknowledgement arrived"
                 )
         elif exchange.is_ack_required:
             if self._accepts_empty_id or not exchange.header.control_id:
                 # a late acknowledgement could be matched to the next message
                 pump.drop("acknowledgement timed out")
             raise TimeoutError(
-                f"{self._model.host}: no acknowledgement within {self._timeout_s:g} "
+                f"{self._model.receiver}: no acknowledgement within {self._timeout_s:g} "
                 f"s{_unmatched_hint(exchange)}"
             )
 
@@ -246,7 +246,7 @@ class ReceiverConnection:
         assert pump is not None
         await asyncio.wait([pump.lost], timeout=ADMISSION_S)
         if pump.lost.done():
-            raise LinkError(f"{self._model.host}: {pump.lost.result()} before the message was sent")
+            raise LinkError(f"{self._model.receiver}: {pump.lost.result()} before the message was sent")
 
     async def _drain(self, pump: Pump) -> None:
         """Wait until the operating system has the whole message. Raises TimeoutError."""
@@ -257,7 +257,7 @@ class ReceiverConnection:
             if loop.time() >= deadline:
                 pump.drop("the receiver is not reading")
                 raise TimeoutError(
-                    f"{self._model.host}: did not read the message within {self._timeout_s:g} s"
+                    f"{self._model.receiver}: did not read the message within {self._timeout_s:g} s"
                 )
             await asyncio.wait([pump.lost], timeout=DRAIN_POLL_S)
 
@@ -378,7 +378,7 @@ class ReceiverConnection:
             _log.info("ignoring acknowledgements that match no message in flight", extra=facts)
 
     def _log_fields(self) -> dict[str, str]:
-        return {"receiver": str(self._model.host)}
+        return {"receiver": str(self._model.receiver)}
 
 
 def _unmatched_hint(exchange: Exchange) -> str:

@@ -1,9 +1,9 @@
-"""Sends HL7 v2 messages over MLLP, retrying each until the receiver acknowledges it."""
+"""Sends HL7 v2 messages over MLLP or HTTP, retrying each until the receiver acknowledges it."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from drivers.hl7.config import Hl7Destination as Hl7DestinationModel
 from drivers.hl7.connection import ReceiverConnection
@@ -14,6 +14,19 @@ from gateway.aio.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import AcknowledgementMatch, OutgoingDocument
+
+if TYPE_CHECKING:  # a site with only MLLP does not load the HTTP stack
+    from drivers.hl7.over_http.destination import HttpReceiverConnection
+
+
+def _create_connection(
+    model: Hl7DestinationModel, thread: DetachedWorker, clock: Clock
+) -> ReceiverConnection | HttpReceiverConnection:
+    if not model.url:
+        return ReceiverConnection(model, thread, clock)
+    from drivers.hl7.over_http.destination import HttpReceiverConnection
+
+    return HttpReceiverConnection(model, thread, clock)
 
 
 class Hl7Destination:
@@ -26,7 +39,7 @@ class Hl7Destination:
         assert isinstance(model, Hl7DestinationModel)
         self._thread: Final = DetachedWorker("documents-hl7")  # reads large messages
         self._connections: Final = [
-            ReceiverConnection(model, self._thread, clock or SystemClock()) for _ in range(model.connections)
+            _create_connection(model, self._thread, clock or SystemClock()) for _ in range(model.connections)
         ]
 
     @property

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import chain, islice
 from typing import Final, NamedTuple
 
@@ -17,6 +17,7 @@ from drivers.hl7.wire.mllp import frame_message
 from gateway.core.poison import isolated
 
 ACKS_PER_BLOCK: Final = 500
+INLINE_BYTES_MAX: Final = 20_000  # a larger frame is inspected in a worker thread
 
 
 class Inspected(NamedTuple):
@@ -36,7 +37,13 @@ def with_default_character_set(message: bytes, header: MessageHeader, name: str 
     return message
 
 
-def inspect(frame: bytes, *, accepts_queries: bool, character_set: str | None) -> Iterator[Inspected]:
+def inspect(
+    frame: bytes,
+    *,
+    accepts_queries: bool,
+    character_set: str | None,
+    convert: Callable[[bytes], bytes] | None = None,
+) -> Iterator[Inspected]:
     """Yield each message of a frame. For a large frame, iterate in a worker thread."""
     messages = each_message(frame)
     first = list(islice(messages, 2))
@@ -45,8 +52,9 @@ def inspect(frame: bytes, *, accepts_queries: bool, character_set: str | None) -
     for message in chain(first, messages):
         try:
             with isolated(MessageRejectedError, ValueError):
-                header = accepted_header(message, accepts_queries=accepts_queries)
-                complete = with_default_character_set(message, header, character_set)
+                converted = message if convert is None else convert(message)
+                header = accepted_header(converted, accepts_queries=accepts_queries)
+                complete = with_default_character_set(converted, header, character_set)
                 inspected = Inspected(complete, header, read_application_ack(complete))
         except MessageRejectedError as rejection:
             inspected = Inspected(b"", rejection.header, fault=rejection.fault, outcome=rejection.outcome)
@@ -69,15 +77,16 @@ class PendingAcks:
     times larger than the batch, so they are held compressed.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, frame: Callable[[bytes], bytes] = frame_message) -> None:
+        self._frame: Final = frame
         self.last: list[bytes] = []  # the latest acknowledgements, not yet compressed into a block
         self._blocks: Final[list[bytes]] = []
 
-    def add(self, acks: list[bytes]) -> None:
-        """Append the acknowledgements for one message."""
+    def add(self, acks: list[bytes], fault: ErrorDetail | None = None) -> None:  # noqa: ARG002 - for subclasses
+        """Append the acknowledgements for one message. `fault` is the reason if it was rejected."""
         self.last += acks
         if len(self.last) >= ACKS_PER_BLOCK:
-            self._blocks.append(zlib.compress(b"".join(map(frame_message, self.last)), 1))
+            self._blocks.append(zlib.compress(b"".join(map(self._frame, self.last)), 1))
             self.last = []
 
     def blocks(self) -> Iterator[bytes]:

@@ -5,27 +5,18 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
-from itertools import islice
-from typing import Final, Protocol
+from typing import Final
 
 from drivers.hl7.acceptance import MessageRejectedError, accepted_header
-from drivers.hl7.config import Hl7Source
-from drivers.hl7.frames import Inspected, PendingAcks, inspect, with_default_character_set
-from drivers.hl7.late_acks import is_power_of_ten, rejection_reason_of
-from drivers.hl7.wire.acks import (
-    Ack,
-    ErrorDetail,
-)
+from drivers.hl7.frames import INLINE_BYTES_MAX, PendingAcks, with_default_character_set
+from drivers.hl7.storing import FrameStore, Receiver, label_of
 from drivers.hl7.wire.header import MessageHeader
 from drivers.hl7.wire.mllp import LARGE_BYTES, MllpSession
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.listener import Connection
-from gateway.aio.pacing import Pacer
-from gateway.aio.read_ahead import ReadAheadBudget
 from gateway.core.admission import Phase
-from gateway.core.document_transport import AcknowledgementIntake, DocumentIntake
+from gateway.core.document_transport import DocumentIntake
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
 
@@ -40,39 +31,9 @@ WAITING_BYTES_MAX: Final = 1 << 20
 # Limit (HL7): Acknowledgements that are queued for a sender that does not read them.
 # Beyond: Its next message waits.
 UNSENT_BYTES_MAX: Final = 1 << 20
-INLINE_BYTES_MAX: Final = 20_000  # a larger frame is inspected in a worker thread
-INSPECTED_AT_ONCE: Final = 200  # messages of a batch per inspection step
 DRAIN_POLL_S: Final = 0.02
 # delay between CA and AA: some clients read one acknowledgement at a time and would miss the second
 ACK_GAP_S: Final = 0.02
-POLL_INTERVAL_S: Final = 1.0
-
-
-class Receiver(Protocol):
-    """The part of `Hl7Receiver` that its connections share."""
-
-    storage_error: str
-    refused: int
-    unmatched_refusals: int
-
-    @property
-    def model(self) -> Hl7Source: ...
-
-    @property
-    def read_ahead(self) -> ReadAheadBudget: ...
-
-    @property
-    def thread(self) -> DetachedWorker: ...
-
-    def build_acks(
-        self, header: MessageHeader, outcome: str, fault: ErrorDetail | None = None
-    ) -> list[bytes]: ...
-
-    def build_accept_acks(self, header: MessageHeader, message: bytes) -> list[bytes]: ...
-
-    def log_rejection(self, host: str, fault: ErrorDetail) -> None: ...
-
-    def is_log_due(self, host: str, reason: str) -> bool: ...
 
 
 class InboundConnection:
@@ -91,6 +52,12 @@ class InboundConnection:
         self._connection: Final = connection
         self._intake: Final = intake
         self._tasks: Final = tasks
+        self._frames: Final = FrameStore(
+            receiver,
+            intake,
+            connection.peer.host,
+            may_retry=lambda: self._is_open and not self._is_half_closed,
+        )
         self._waiting: Final[deque[bytes]] = deque()
         self._waiting_bytes = 0
         self._busy_bytes = 0  # size of the frame that is being stored
@@ -214,7 +181,7 @@ class InboundConnection:
         return self._intake.accept_short(
             message,
             sender=self._connection.peer.host,
-            label=_label(header),
+            label=label_of(header),
             then=partial(self._on_stored, header, message),
         )
 
@@ -235,7 +202,8 @@ class InboundConnection:
 
     async def _process_slow_path(self, received: bytes) -> None:
         await self._wait_drained()
-        acks = await self._store_frame(received)
+        acks = PendingAcks()
+        await self._frames.store(received, acks)
         for block in acks.blocks():
             if self._is_open:
                 self.session.send_framed(block)
@@ -269,93 +237,3 @@ class InboundConnection:
         if self._is_half_closed and not self._is_busy and not self._waiting:
             self._tasks.create_task(self._connection.close())
         self._regulate()
-
-    async def _store_frame(self, received: bytes) -> PendingAcks:
-        """Store the message or messages of one frame, and return their acknowledgements."""
-        receiver, acks, pacer = self._receiver, PendingAcks(), Pacer()
-        messages = inspect(
-            received, accepts_queries=self._accepts_queries, character_set=receiver.model.character_set
-        )
-        is_large = len(received) > INLINE_BYTES_MAX
-        while batch := await receiver.thread.run(partial(_next, messages)) if is_large else _next(messages):
-            stored = await self._store_together(batch, pacer) if len(batch) > 1 else set()
-            for number, (message, header, ack, rejection, outcome) in enumerate(batch):
-                fault = rejection
-                try:
-                    if fault is None and number not in stored and not await self._store(message, header, ack):
-                        return acks
-                except ValueError as error:  # counted by the intake
-                    fault = ErrorDetail(str(error))
-                if fault is None:
-                    acks.add(receiver.build_accept_acks(header, message))
-                else:
-                    receiver.refused += rejection is not None
-                    receiver.log_rejection(self._connection.peer.host, fault)
-                    acks.add(receiver.build_acks(header, outcome, fault))
-                await pacer.pause()
-        return acks
-
-    async def _store_together(self, batch: Sequence[Inspected], pacer: Pacer) -> set[int]:
-        """Store the leading short messages with shared commits, and return their positions."""
-        commits: dict[int, asyncio.Future[StorageError | None]] = {}
-        for number, (message, header, ack, fault, _) in enumerate(batch):
-            if fault is not None:
-                continue
-            if ack is not None or not header.control_id:
-                break
-            commit: asyncio.Future[StorageError | None] = asyncio.get_running_loop().create_future()
-            sender, on_commit = self._connection.peer.host, partial(_complete_commit, commit)
-            if not self._intake.accept_short(message, sender=sender, label=_label(header), then=on_commit):
-                break
-            commits[number] = commit
-            await pacer.pause()
-        return {number for number, commit in commits.items() if await commit is None}
-
-    async def _store(self, message: bytes, header: MessageHeader, ack: Ack | None) -> bool:
-        """Store a message and return whether it is on disk.
-
-        While storage is full, retry until the sender disconnects.
-        """
-        intake, sender, label = self._intake, self._connection.peer.host, _label(header)
-        has_id = bool(header.control_id)
-        while True:
-            try:
-                if ack is None or not isinstance(intake, AcknowledgementIntake):
-                    await intake.accept(message, sender=sender, is_repetition_possible=has_id, label=label)
-                elif not await intake.accept_acknowledgement(
-                    message, sender=sender, is_repetition_possible=has_id, label=label
-                ):
-                    self._report_unmatched(ack)
-            except StorageError as error:
-                self._receiver.storage_error = str(error)
-                await asyncio.sleep(POLL_INTERVAL_S)
-                if not self._is_open or self._is_half_closed:
-                    return False
-            else:
-                self._receiver.storage_error = ""
-                return True
-
-    def _report_unmatched(self, ack: Ack) -> None:
-        if ack.is_positive:
-            return
-        self._receiver.unmatched_refusals += 1
-        if is_power_of_ten(total := self._receiver.unmatched_refusals):
-            facts = {"peer": self._connection.peer.host, "reason": rejection_reason_of(ack), "answers": total}
-            _log.warning("a rejection received at a source matches no sent message, or several", extra=facts)
-
-
-def _complete_commit(commit: asyncio.Future[StorageError | None], error: StorageError | None) -> None:
-    if not commit.done():
-        commit.set_result(error)
-
-
-def _next(messages: Iterator[Inspected]) -> list[Inspected]:
-    return list(islice(messages, INSPECTED_AT_ONCE))
-
-
-def _label(header: MessageHeader) -> str:
-    """Return the label of a message's document, or an empty string if it depends on the message's character
-    set.
-    """
-    title = header.title("ascii")
-    return title if title.isascii() else ""

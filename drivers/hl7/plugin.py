@@ -1,4 +1,4 @@
-"""HL7 version 2 plug-in: sends and receives messages over MLLP, and reads, writes and validates them."""
+"""HL7 version 2 plug-in: sends and receives messages over MLLP or HTTP, and parses them."""
 
 from __future__ import annotations
 

@@ -39,6 +39,15 @@ routing:
   by type, control id, sender and any field, however the message was saved (MLLP frame, byte order mark, line endings, other character sets): {status: done, proof: [tests/features/documents/test_fields.py, tests/system/test_documents.py]}
   several messages in one file, including batches: {status: done, how: "split into single messages if the source sets `split`", proof: [tests/features/documents/test_split_files.py]}
 
+http: # "HL7 over HTTP", the specification of the HAPI project
+  "source: status codes, content types, character sets, batches, chunked and compressed bodies, keep-alive": {status: done, proof: &http_source [tests/drivers/hl7/test_hl7_http_source.py]}
+  "source: TLS, Basic and bearer authentication, stalled clients, the shared memory budget; curl as a client": {status: done, proof: *http_source}
+  "destination: acknowledgements, error statuses, UTF-8, mutual TLS, renewed credentials, probe": {status: done, proof: [tests/drivers/hl7/test_hl7_http_destination.py]}
+  HAPI as sender and receiver, with network faults and kill -9: {status: done, proof: [tests/system/test_mllp_hapi.py]}
+  routes by the sender's address, after kill -9 and on replay: {status: done, proof: [tests/system/test_envelope_routes.py]}
+  the XML encoding, message signatures, several logins or sources on one port: {status: todo, why: "not implemented"}
+  a destination honours Retry-After: {status: todo, why: "it retries with the usual backoff of up to 60 s"}
+
 transport:
   MLLP frames in any segmentation, with noise between them or without the last byte: {status: done, proof: &mllp [tests/drivers/hl7/wire/test_mllp.py]}
   oversized, non-MLLP or truncated input closes the connection and is logged: {status: done, proof: [tests/drivers/hl7/wire/test_mllp.py, tests/system/test_mllp.py]}

@@ -1,4 +1,4 @@
-"""Receives HL7 v2 messages over MLLP, and acknowledges each once it is on disk."""
+"""Receives HL7 v2 messages over MLLP or HTTP, and acknowledges each once it is on disk."""
 
 from __future__ import annotations
 
@@ -6,14 +6,15 @@ import asyncio
 import logging
 import re
 from collections import OrderedDict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import count
 from typing import Final
 
 from drivers.hl7.config import Hl7Source
-from drivers.hl7.inbound import POLL_INTERVAL_S, InboundConnection
+from drivers.hl7.inbound import InboundConnection
+from drivers.hl7.storing import POLL_INTERVAL_S
 from drivers.hl7.wire.acks import (
     ACCEPTED,
     ErrorDetail,
@@ -23,13 +24,15 @@ from drivers.hl7.wire.acks import (
 from drivers.hl7.wire.header import MessageHeader
 from gateway.aio.clock import SystemClock
 from gateway.aio.detached_worker import DetachedWorker
-from gateway.aio.listener import EvictionPolicy, Limits, Listener, Medium
+from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium
+from gateway.aio.pump import Owner
 from gateway.aio.read_ahead import ReadAheadBudget
 from gateway.aio.tls import TlsFileError, server_context
 from gateway.client.link_keys import tls_files
 from gateway.config.document_models import SourceModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import DocumentIntake
+from gateway.core.errors import LinkError
 from gateway.core.peer_log import PeerLog
 
 _log = logging.getLogger("gateway.documents")
@@ -72,7 +75,7 @@ class RecentControlIds:
 
 
 class Hl7Receiver:
-    """The MLLP listener as a document source.
+    """The MLLP or HTTP listener as a document source.
 
     Implements `DocumentSource`, `CountingTransport` and `RejectingSource`.
     """
@@ -107,11 +110,13 @@ class Hl7Receiver:
     async def run(self, intake: DocumentIntake) -> None:
         """Listen for messages until cancelled. See `DocumentSource.run`."""
         model = self.model
-        tls = None
-        while model.transport == "tls" and tls is None:
+        is_http, tls, accept = model.protocol == "http", None, None
+        while accept is None:
             try:
-                tls = server_context(tls_files(model))
-            except TlsFileError as error:
+                if model.transport == "tls":
+                    tls = server_context(tls_files(model), takes_anybody=is_http)
+                accept = await self._http_acceptor(intake) if is_http else partial(self._accept_mllp, intake)
+            except (TlsFileError, LinkError) as error:
                 self.trouble = str(error)
                 await asyncio.sleep(RETRY_S)
         limits = Limits(
@@ -126,7 +131,7 @@ class Hl7Receiver:
                 "hl7",
                 model.listen.host,
                 model.listen.port,
-                accept=lambda connection: InboundConnection(self, connection, intake, tasks),
+                accept=partial(accept, tasks),
                 clock=self._clock,
                 over=Medium.TCP if tls is None else Medium.TLS,
                 tls=tls,
@@ -134,6 +139,26 @@ class Hl7Receiver:
             )
             tasks.create_task(self._watch(listener))
             await listener.serve()
+
+    def _accept_mllp(self, intake: DocumentIntake, tasks: asyncio.TaskGroup, connection: Connection) -> Owner:
+        return InboundConnection(self, connection, intake, tasks)
+
+    async def _http_acceptor(
+        self, intake: DocumentIntake
+    ) -> Callable[[asyncio.TaskGroup, Connection], Owner]:
+        """Read the credentials, and return the function that serves a connection. Raises `LinkError`."""
+        # imported here, so that a site with only MLLP does not load the HTTP stack
+        from drivers.hl7.over_http.credentials import Login
+        from drivers.hl7.over_http.source import InboundRequests
+
+        login = await self.thread.run(partial(Login, self.model))
+
+        def accept(tasks: asyncio.TaskGroup, connection: Connection) -> Owner:
+            requests = InboundRequests(self, connection, intake, login, self._clock)
+            tasks.create_task(requests.serve())
+            return requests.stream
+
+        return accept
 
     def close(self) -> None:
         """Stop the worker thread."""

@@ -22,16 +22,22 @@ Disturb: TypeAlias = Callable[[Gateway, list[Cable], Callable[[], int], int], No
 """A fault injector. It receives a function that counts the responses so far, and the expected total."""
 
 
-def site(port: int, receivers: dict[str, int]) -> dict[str, Any]:
+def site(port: int, receivers: dict[str, int], protocol: str = "mllp") -> dict[str, Any]:
     """Return a configuration that forwards messages from `port` to all receivers."""
+    key, scheme = ("url", "http://") if protocol == "http" else ("host", "")
     return {
         "version": 1,
         "gateway": {"name": "gw"},
         "http": {"listen": "127.0.0.1:0"},
         "documents": {
-            "sources": {"his": {"driver": "hl7", "listen": f"127.0.0.1:{port}"}},
+            "sources": {"his": {"driver": "hl7", "listen": f"127.0.0.1:{port}", "protocol": protocol}},
             "destinations": {
-                name: {"driver": "hl7", "host": f"127.0.0.1:{receiver_port}", "timeout": "1s", "copies": 0}
+                name: {
+                    "driver": "hl7",
+                    key: f"{scheme}127.0.0.1:{receiver_port}",
+                    "timeout": "1s",
+                    "copies": 0,
+                }
                 for name, receiver_port in receivers.items()
             },
         },
@@ -73,6 +79,7 @@ def exchange(
     *,
     sending: Sequence[str] = SENDERS,
     receiving: Sequence[str] = RECEIVERS,
+    protocol: str = "mllp",
 ) -> None:
     """Run all senders concurrently until every message is acknowledged and has reached each receiver in
     order.
@@ -96,7 +103,9 @@ def exchange(
             {name: cable(receiver_port) for name, receiver_port in ports.items()},
         )
         gateway = make_gateway(
-            site(port, {name: near(receiver_cable) for name, receiver_cable in to_receivers.items()})
+            site(
+                port, {name: near(receiver_cable) for name, receiver_cable in to_receivers.items()}, protocol
+            )
         )
         gateway.start()
         senders = [

@@ -51,6 +51,15 @@ def test_hapi_loses_nothing_despite_network_faults_and_kills(
     exchange(classes, background, make_gateway, disturb, sending=SENDERS, receiving=RECEIVERS)
 
 
+@pytest.mark.kills
+@pytest.mark.parametrize("has_faults", [False, True])
+def test_hapi_over_http_at_both_ends(
+    classes: Path, background: Background, make_gateway: Callable[..., Gateway], has_faults: bool
+) -> None:
+    disturb, peers = bad_lines_and_kills(background) if has_faults else None, ("hapi-http",)
+    exchange(classes, background, make_gateway, disturb, sending=peers, receiving=peers, protocol="http")
+
+
 @pytest.mark.parametrize(
     ("asked", "source_mode", "code", "receiver", "keys", "refused"),
     [

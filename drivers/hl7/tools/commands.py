@@ -9,12 +9,18 @@ import click
 
 from drivers.hl7.config import PORT
 from gateway.aio.tls import TlsFiles
+from gateway.config.values import HostPort, host_port
+from gateway.config.web_address import WebAddress, parse_url
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION, FILE, address
+from gateway.terminal.options import DURATION, FILE, ParsedType, address
+
+
+def _read_receiver(text: str) -> HostPort | WebAddress:
+    return parse_url(text) if "://" in text else host_port(text, PORT)
 
 
 @click.command()
-@click.argument("host", type=address(PORT), metavar="HOST[:PORT]")
+@click.argument("host", type=ParsedType("HOST:PORT", _read_receiver), metavar="HOST[:PORT]|URL")
 @click.argument("file", type=FILE, required=False)
 @click.option(
     "--ca", type=FILE, metavar="FILE", help="Use TLS: CA certificates that verify the receiver (PEM)."
@@ -23,6 +29,9 @@ from gateway.terminal.options import DURATION, FILE, address
 @click.option(
     "--key", "key_file", type=FILE, metavar="FILE", help="With TLS: private key of the client certificate."
 )
+@click.option("--username", help="With a URL: user name for Basic authentication.")
+@click.option("--password-file", type=FILE, metavar="FILE", help="File with the password of --username.")
+@click.option("--token-file", type=FILE, metavar="FILE", help="With a URL: file with a bearer token.")
 @click.option("--timeout", "timeout_ns", type=DURATION, default="10s", help="Acknowledgement timeout.")
 @click.option(
     "--state", type=click.Path(path_type=Path, file_okay=False), help="State directory of the gateway."
@@ -34,10 +43,13 @@ def probe(
     ca: Path | None,
     cert: Path | None,
     key_file: Path | None,
+    username: str | None,
+    password_file: Path | None,
+    token_file: Path | None,
     timeout_ns: int,
     state: Path | None,
 ) -> None:
-    """Test a receiver of HL7 messages over MLLP.
+    """Test a receiver of HL7 messages over MLLP, or over HTTP if a URL is given.
 
     Without FILE, only the connection is tested and nothing is sent. With FILE, its messages are sent one at a
     time and the acknowledgements are shown. The receiver treats them as real messages. They are recorded in
@@ -47,6 +59,14 @@ def probe(
     from gateway.aio.loop import run
     from gateway.terminal.document_audit import TerminalDocumentAudit
 
+    login = {"username": username, "password_file": password_file, "token_file": token_file}
+    if isinstance(host, WebAddress):
+        from drivers.hl7.tools.http_probe import destination_model, probe_url
+
+        model = destination_model(host, {**login, "ca": ca, "cert": cert, "key_file": key_file}, timeout_ns)
+        raise SystemExit(run(probe_url(model, file, None if file is None else TerminalDocumentAudit(state))))
+    if any(login.values()):
+        raise click.UsageError("found a login with HOST, expected a URL: MLLP has no login")
     tls = TlsFiles(ca=ca, cert=cert, key_file=key_file) if ca or cert else None
     audit = None if file is None else TerminalDocumentAudit(state)
     raise SystemExit(run(probe_receiver(host, file, audit, tls=tls, timeout_s=timeout_ns / 1e9)))

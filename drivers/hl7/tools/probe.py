@@ -35,7 +35,7 @@ async def probe_receiver(
 
     Raises `GatewayError`.
     """
-    messages = [] if file is None else _read(file)
+    messages = [] if file is None else read_messages(file)
     exchange: Exchange | None = None
 
     def on_ack(ack: Ack) -> None:
@@ -92,7 +92,8 @@ async def probe_receiver(
     return code
 
 
-def _read(file: Path) -> list[bytes]:
+def read_messages(file: Path) -> list[bytes]:
+    """Return the messages of a file, ready for sending. Raises `GatewayError`."""
     try:
         data = read_bounded(file, FILE_BYTES_MAX)
     except OSError as error:

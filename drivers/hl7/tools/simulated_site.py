@@ -19,10 +19,18 @@ async def simulate_site(plant: SimulatedSite) -> None:
     """
     async with asyncio.TaskGroup() as group:
         for name, source in plant.sources(Hl7Source).items():
-            group.create_task(_monitor(plant, name, source.listen))
+            group.create_task(_monitor(plant, name, _target(source)))
 
 
-async def _monitor(plant: SimulatedSite, source: str, address: HostPort) -> None:
+def _target(source: Hl7Source) -> HostPort | dict[str, str]:
+    if source.protocol == "mllp":
+        return source.listen
+    login = ("username", "password_file") if source.username else ("token_file",)
+    keys = {key: value for key in login if (value := getattr(source, key))}
+    return {"url": f"http://{source.listen}{source.path or ''}", **keys}
+
+
+async def _monitor(plant: SimulatedSite, source: str, address: HostPort | dict[str, str]) -> None:
     with contextlib.closing(destination_at(address, plant.clock)) as destination:
         while True:
             number, seconds = plant.clock.wall_ns() // 10**9, plant.second()

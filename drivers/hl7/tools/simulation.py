@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from itertools import count
 from typing import Final
@@ -74,9 +74,10 @@ async def send_vital_signs(receiver: HostPort, *, patient: str, every_s: float, 
     destination.close()
 
 
-def destination_at(receiver: HostPort, clock: Clock) -> Hl7Destination:
-    """Create the destination through which a simulated monitor sends to its receiver."""
-    keys = {"driver": "hl7", "host": str(receiver), "timeout": "10s", "copies": 0}
+def destination_at(receiver: HostPort | Mapping[str, str], clock: Clock) -> Hl7Destination:
+    """Create the destination through which a simulated monitor sends to an address, or with these keys."""
+    target = {"host": str(receiver)} if isinstance(receiver, HostPort) else receiver
+    keys = {"driver": "hl7", **target, "timeout": "10s", "copies": 0}
     return Hl7Destination(DestinationModel.model_validate(keys), clock)
 
 

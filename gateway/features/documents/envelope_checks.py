@@ -34,7 +34,11 @@ def envelope_errors(
     values = [envelope[path] for envelope in envelopes if path in envelope]
     if sources and not values:
         names = ", ".join(source.name for source in sources)
-        needed = "a source that listens on the network" if path == SENDER_ADDRESS else "a DICOM source"
+        needed = (
+            "a source that listens on the network"
+            if path == SENDER_ADDRESS
+            else "a source that has AE titles"
+        )
         yield f"{path}, which is unknown for documents from {names}", f"a route from {needed}"
     elif values and not any(
         value is None or Where([(path, patterns)]).matches({path: value}) for value in values

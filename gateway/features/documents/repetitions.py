@@ -4,14 +4,20 @@ receive them again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from gateway.core.document import Document
+from gateway.core.document_envelope import CALLED_AE
 from gateway.disk.record import Position
 from gateway.features.documents.records import REFUSED, destinations_of, stream_name
 
 RECENT_MAX: Final = 10_000  # documents remembered; a duplicate of an older one is stored again
+
+
+def _identity(document: Document, fields: Mapping[str, str]) -> str:
+    """Return the digest, extended by the called AE title: sending to another title is a new request."""
+    return f"{document.digest} {fields[CALLED_AE]}" if CALLED_AE in fields else document.digest
 
 
 class Repetitions:
@@ -23,21 +29,20 @@ class Repetitions:
 
     def __init__(self) -> None:
         self.count = 0  # duplicates detected since the start
-        # (digest, stream) → (time of arrival, position), oldest first
+        # (identity, stream) → (time of arrival, position), oldest first
         self._recent: dict[tuple[str, str], tuple[int, Position]] = {}
 
     def missing_at(
-        self, document: Document, stream: str, *, within_ns: int, now_ns: int
+        self, document: Document, stream: str, *, fields: Mapping[str, str], within_ns: int, now_ns: int
     ) -> tuple[str, ...] | None:
         """Return the destinations that rejected or discarded a repeated document, or None if the document is
         new.
         """
-        entry = self._recent.get((document.digest, stream))
+        identity = _identity(document, fields)
+        entry = self._recent.get((identity, stream))
         if entry is None or not 0 <= now_ns - entry[0] < within_ns:
             return None
-        names = tuple(
-            name for name in destinations_of(stream) if (document.digest, name + REFUSED) in self._recent
-        )
+        names = tuple(name for name in destinations_of(stream) if (identity, name + REFUSED) in self._recent)
         self.count += not names
         return names
 
@@ -45,11 +50,14 @@ class Repetitions:
         """Return whether one of these destinations rejected or discarded a document and still lacks it."""
         return any((digest, name + REFUSED) in self._recent for name in names)
 
-    def add(self, document: Document, names: tuple[str, ...], position: Position) -> None:
+    def add(
+        self, document: Document, names: tuple[str, ...], position: Position, *, fields: Mapping[str, str]
+    ) -> None:
         """Remember a record for these queues."""
+        identity = _identity(document, fields)
         for name in names:
-            self._recent.pop((document.digest, name + REFUSED), None)
-        self._remember((document.digest, stream_name(names)), (document.received_ns, position))
+            self._recent.pop((identity, name + REFUSED), None)
+        self._remember((identity, stream_name(names)), (document.received_ns, position))
 
     def discard(self, name: str, is_discarded: Callable[[Position], bool]) -> None:
         """Record that a destination will never receive the records at some positions."""

@@ -238,7 +238,7 @@ class DocumentStore:
                 segment_index += 1
             if stored.document.data is None and stored.position > upto:
                 self.references.add(stored.document, stored.position, segments[segment_index])
-            self.repetitions.add(stored.document, stored.destinations, stored.position)
+            self.repetitions.add(stored.document, stored.destinations, stored.position, fields=stored.fields)
             for name in stored.destinations:
                 queue = self.queues.get(name)
                 if queue is not None and queue.is_waiting(stored.position):
@@ -280,9 +280,9 @@ class DocumentStore:
         Acknowledge it to its sender only once the receipt is committed. A document without destinations is
         only stored.
 
-        The same bytes for the same destinations within `repeated_within_ns` are a duplicate from a sender
-        that missed the acknowledgement. A duplicate gets a receipt, but is stored again only for destinations
-        that rejected or discarded it.
+        The same bytes for the same destinations and called AE title within `repeated_within_ns` are a
+        duplicate from a sender that missed the acknowledgement. A duplicate gets a receipt, but is stored
+        again only for destinations that rejected or discarded it.
 
         Raises `StorageFull` if there is currently no space, and `StorageError` if the disk has failed. In
         both cases nothing was accepted, the spool object is deleted, and the sender must resend the whole
@@ -291,7 +291,9 @@ class DocumentStore:
         names = tuple(sorted(set(destinations)))
         queues = [self._require_queue(name) for name in names]
         stream, now_ns = stream_name(names), self._clock.wall_ns()
-        missing = self.repetitions.missing_at(document, stream, within_ns=repeated_within_ns, now_ns=now_ns)
+        missing = self.repetitions.missing_at(
+            document, stream, fields=fields, within_ns=repeated_within_ns, now_ns=now_ns
+        )
         if missing:
             names, stream, queues = (
                 missing,
@@ -337,7 +339,7 @@ class DocumentStore:
         if document.data is None:
             self.references.add(document, position, self.journal.segments(LANE)[-1])
             self.spool.release(document.digest)
-        self.repetitions.add(document, names, position)
+        self.repetitions.add(document, names, position, fields=fields)
         for queue in queues:
             queue.count(position, document.size_bytes, document.received_ns)
         receipt.on_commit(partial(_wake, queues))

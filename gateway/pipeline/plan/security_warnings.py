@@ -7,6 +7,7 @@ from typing import Protocol, runtime_checkable
 
 import msgspec
 
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.models import ServerLink
 from gateway.config.networks import is_local
 from gateway.config.site import Site
@@ -15,10 +16,10 @@ from gateway.core.errors import Problem
 
 @runtime_checkable
 class WeakLink(Protocol):
-    """The model of a link that allows settings which work but are insecure."""
+    """The model of a link, source or destination that allows settings which work but are insecure."""
 
     def weaknesses(self) -> Iterable[Problem]:
-        """Return the insecure settings, with paths relative to the link."""
+        """Return the insecure settings, with paths relative to the model."""
         ...
 
 
@@ -27,6 +28,17 @@ def _insecure_link_settings(site: Site) -> Iterator[Problem]:
         if isinstance(link.model, WeakLink):
             for problem in link.model.weaknesses():
                 yield msgspec.structs.replace(problem, path=(*link.path, *problem.path))
+
+
+def _insecure_document_settings(site: Site) -> Iterator[Problem]:
+    documents = site.section(DocumentsSpec)
+    if documents is None:
+        return
+    for key, specs in (("sources", documents.sources), ("destinations", documents.destinations)):
+        for name, spec in specs.items():
+            if isinstance(spec.model, WeakLink):
+                for problem in spec.model.weaknesses():
+                    yield msgspec.structs.replace(problem, path=("documents", key, name, *problem.path))
 
 
 def security_warnings(site: Site) -> Iterator[Problem]:
@@ -38,6 +50,7 @@ def security_warnings(site: Site) -> Iterator[Problem]:
             actual = f"commands over unencrypted HTTP on {site.http}: tokens can be intercepted"
             yield Problem(("http", "commands"), actual, "127.0.0.1, behind a TLS proxy")
     yield from _insecure_link_settings(site)
+    yield from _insecure_document_settings(site)
     written = {rule.link for rule in site.expose if any(point.model.write for point in rule.points)}
     for name, link in site.links.items():
         if name not in written or not isinstance(link.model, ServerLink):

@@ -12,6 +12,7 @@ from gateway.features.demo.ports import free_port
 from tests.api.connections.connection_rig import assert_result, recording, running
 from tests.certificates import Authority
 from tests.dead_port import dead_port
+from tests.drivers.hl7.http_rig import running_source
 from tests.features.alarms.notifications import mail_rig
 from tests.features.alarms.notifications.mail_rig import ANNA
 from tests.peers import require
@@ -58,6 +59,25 @@ def test_mail_is_sent_only_on_request(tmp_path):
 
     with mail_rig.serving(tls_context=context, authenticator=authenticate) as (box, port):
         asyncio.run(main(box, port))
+
+
+def test_hl7_over_http_checks_the_login_and_gets_no_message(tmp_path):
+    for name in ("right", "wrong"):
+        (tmp_path / name).write_text(name)
+
+    async def main():
+        async with running_source(token_file=f"{tmp_path}/right") as source:
+            site = "documents:\n  destinations:\n" + "".join(
+                f"    {name}: {{driver: hl7, url: 'http://127.0.0.1:{source.port}',\n"
+                f"      token_file: {tmp_path}/{name}}}\n"
+                for name in ("right", "wrong")
+            )
+            async with running(tmp_path, site) as rig:
+                assert_result(await rig.test("documents.destinations.right"), "passed", "405")
+                assert_result(await rig.test("documents.destinations.wrong"), "failed", "check the login")
+            assert (source.taken, source.receiver.refused) == ([], 0)
+
+    asyncio.run(main())
 
 
 def test_mllp_and_folders_get_no_document(tmp_path):

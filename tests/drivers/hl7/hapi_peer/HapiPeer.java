@@ -3,6 +3,8 @@ import ca.uhn.hl7v2.DefaultHapiContext;
 import ca.uhn.hl7v2.HL7Exception;
 import ca.uhn.hl7v2.app.Connection;
 import ca.uhn.hl7v2.app.HL7Service;
+import ca.uhn.hl7v2.hoh.llp.Hl7OverHttpLowerLayerProtocol;
+import ca.uhn.hl7v2.hoh.util.ServerRoleEnum;
 import ca.uhn.hl7v2.llp.LLPException;
 import ca.uhn.hl7v2.model.Message;
 import ca.uhn.hl7v2.protocol.ReceivingApplication;
@@ -21,7 +23,7 @@ import java.util.concurrent.TimeUnit;
  * for each. LIBRARY is hapi, or hapi-enhanced, which requests both acknowledgements of enhanced mode and accepts the
  * first to arrive. Two more arguments of "send" replace MSH-9 and the fields after MSH-12. Other receivers: hapi-commit
  * responds with CA, hapi-anonymous leaves MSA-2 empty, and hapi-late rejects a message whose id ends in 0 after two
- * seconds.
+ * seconds. hapi-http sends or receives HL7 over HTTP.
  */
 public class HapiPeer {
   static final int WAIT_MS = 1000;
@@ -29,6 +31,10 @@ public class HapiPeer {
   public static void main(String[] arguments) throws Exception {
     DefaultHapiContext context = new DefaultHapiContext();
     int port = Integer.parseInt(arguments[2]);
+    if (arguments[1].equals("hapi-http")) {
+      ServerRoleEnum role = arguments[0].equals("receive") ? ServerRoleEnum.SERVER : ServerRoleEnum.CLIENT;
+      context.setLowerLayerProtocol(new Hl7OverHttpLowerLayerProtocol(role));
+    }
     if (arguments[0].equals("receive")) {
       receive(context, port, arguments[1]);
     } else {

@@ -14,5 +14,10 @@
       <artifactId>hapi-structures-v25</artifactId>
       <version>2.3</version>
     </dependency>
+    <dependency>
+      <groupId>ca.uhn.hapi</groupId>
+      <artifactId>hapi-hl7overhttp</artifactId>
+      <version>2.3</version>
+    </dependency>
   </dependencies>
 </project>

@@ -1,0 +1,82 @@
+"""Reads the body of a request into memory, within the source's size limit and its shared memory budget."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import zlib
+from typing import Final
+
+from drivers.hl7.wire.mllp import LARGE_BYTES
+from gateway.aio.http.server_session import RequestHead
+from gateway.aio.http.server_stream import ServerStream
+from gateway.aio.read_ahead import ReadAheadBudget
+
+_GZIP_WINDOW_BITS: Final = 31
+_DAMAGED: Final = "found a damaged body, expected one complete gzip stream"
+
+
+class RequestRejectedError(Exception):
+    """The request gets an HTTP error instead of an acknowledgement. The reason quotes nothing of it."""
+
+    def __init__(self, status: int, reason: str) -> None:
+        super().__init__(reason)
+        self.status: Final = status
+
+
+class RequestBody:
+    """One body. It counts against the budget from `read` until `close`."""
+
+    def __init__(self, budget: ReadAheadBudget, *, bytes_max: int) -> None:
+        self._budget: Final = budget
+        self._bytes_max: Final = bytes_max
+        self._changed: Final = asyncio.Event()
+
+    async def read(self, stream: ServerStream, head: RequestHead) -> bytes:
+        """Return the decompressed body. Raises `RequestRejectedError`, and the errors of `stream`."""
+        coding = head.headers.get("content-encoding", "").lower() or "identity"
+        if coding not in {"identity", "gzip", "x-gzip"}:
+            raise RequestRejectedError(415, "found another Content-Encoding, expected gzip or none")
+        self._check_size(head.content_length or 0)
+        gzip = None if coding == "identity" else zlib.decompressobj(_GZIP_WINDOW_BITS)
+        body, received_bytes = io.BytesIO(), 0
+        while data := await stream.read():
+            received_bytes += len(data)
+            self._check_size(received_bytes)
+            while data:
+                if gzip is None:
+                    body.write(data)
+                    data = b""
+                else:
+                    try:
+                        body.write(gzip.decompress(data, LARGE_BYTES))
+                    except zlib.error:
+                        raise RequestRejectedError(400, _DAMAGED) from None
+                    if gzip.unused_data:
+                        raise RequestRejectedError(400, _DAMAGED)
+                    data = gzip.unconsumed_tail
+                    await asyncio.sleep(0)
+                await self._reserve(body.tell())
+        if gzip is not None and not gzip.eof:
+            raise RequestRejectedError(400, _DAMAGED)
+        if body.tell() >= LARGE_BYTES:
+            self._budget.hold(self._changed.set, body.tell(), is_complete=True)
+        return body.getvalue()
+
+    def close(self) -> None:
+        """Release this body's share of the budget."""
+        self._budget.release(self._changed.set)
+
+    async def _reserve(self, size_bytes: int) -> None:
+        self._check_size(size_bytes)
+        if size_bytes >= LARGE_BYTES:
+            self._budget.hold(self._changed.set, size_bytes, is_complete=False)
+            while not self._budget.may_read(self._changed.set):
+                self._changed.clear()
+                await self._changed.wait()
+
+    def _check_size(self, size_bytes: int) -> None:
+        if size_bytes > self._bytes_max:
+            raise RequestRejectedError(
+                413, f"found a longer body, expected at most {self._bytes_max} bytes (`message_max`)"
+            )

@@ -1,0 +1,163 @@
+"""Stores the messages of one MLLP frame or HTTP request, and builds their acknowledgements."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from itertools import islice
+from typing import Final, Protocol
+
+from drivers.hl7.config import Hl7Source
+from drivers.hl7.frames import INLINE_BYTES_MAX, Inspected, PendingAcks, inspect
+from drivers.hl7.late_acks import is_power_of_ten, rejection_reason_of
+from drivers.hl7.wire.acks import Ack, ErrorDetail
+from drivers.hl7.wire.header import MessageHeader
+from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.pacing import Pacer
+from gateway.aio.read_ahead import ReadAheadBudget
+from gateway.core.document_transport import AcknowledgementIntake, DocumentIntake
+from gateway.core.errors import StorageError
+
+_log = logging.getLogger("gateway.documents")
+
+INSPECTED_AT_ONCE: Final = 200  # messages of a batch per inspection step
+POLL_INTERVAL_S: Final = 1.0
+
+
+class Receiver(Protocol):
+    """The part of `Hl7Receiver` that its connections share."""
+
+    storage_error: str
+    refused: int
+    unmatched_refusals: int
+
+    @property
+    def model(self) -> Hl7Source: ...
+
+    @property
+    def read_ahead(self) -> ReadAheadBudget: ...
+
+    @property
+    def thread(self) -> DetachedWorker: ...
+
+    def build_acks(
+        self, header: MessageHeader, outcome: str, fault: ErrorDetail | None = None
+    ) -> list[bytes]: ...
+
+    def build_accept_acks(self, header: MessageHeader, message: bytes) -> list[bytes]: ...
+
+    def log_rejection(self, host: str, fault: ErrorDetail) -> None: ...
+
+    def is_log_due(self, host: str, reason: str) -> bool: ...
+
+
+class FrameStore:
+    """Stores what one connection receives."""
+
+    def __init__(
+        self, receiver: Receiver, intake: DocumentIntake, host: str, *, may_retry: Callable[[], bool] | None
+    ) -> None:
+        """While storage is full, a message is retried as long as `may_retry` returns True."""
+        self._receiver: Final = receiver
+        self._intake: Final = intake
+        self._host: Final = host
+        self._may_retry: Final = may_retry
+
+    async def store(
+        self, received: bytes, acks: PendingAcks, *, convert: Callable[[bytes], bytes] | None = None
+    ) -> bool:
+        """Store the messages in `received`, each after `convert`, and add their acknowledgements to `acks`.
+
+        Return False if storage failed before all of them were stored or rejected.
+        """
+        receiver, model, pacer = self._receiver, self._receiver.model, Pacer()
+        messages = inspect(
+            received,
+            accepts_queries=model.queries == "accept",
+            character_set=model.character_set,
+            convert=convert,
+        )
+        is_large = len(received) > INLINE_BYTES_MAX
+        while batch := await receiver.thread.run(partial(_next, messages)) if is_large else _next(messages):
+            stored = await self._store_together(batch, pacer) if len(batch) > 1 else set()
+            for number, (message, header, ack, rejection, outcome) in enumerate(batch):
+                fault = rejection
+                try:
+                    if fault is None and number not in stored and not await self._store(message, header, ack):
+                        return False
+                except ValueError as error:  # counted by the intake
+                    fault = ErrorDetail(str(error))
+                if fault is None:
+                    acks.add(receiver.build_accept_acks(header, message))
+                else:
+                    receiver.refused += rejection is not None
+                    receiver.log_rejection(self._host, fault)
+                    acks.add(receiver.build_acks(header, outcome, fault), fault)
+                await pacer.pause()
+        return True
+
+    async def _store_together(self, batch: Sequence[Inspected], pacer: Pacer) -> set[int]:
+        """Store the leading short messages with shared commits, and return their positions."""
+        commits: dict[int, asyncio.Future[StorageError | None]] = {}
+        for number, (message, header, ack, fault, _) in enumerate(batch):
+            if fault is not None:
+                continue
+            if ack is not None or not header.control_id:
+                break
+            commit: asyncio.Future[StorageError | None] = asyncio.get_running_loop().create_future()
+            sender, on_commit = self._host, partial(_complete_commit, commit)
+            if not self._intake.accept_short(message, sender=sender, label=label_of(header), then=on_commit):
+                break
+            commits[number] = commit
+            await pacer.pause()
+        return {number for number, commit in commits.items() if await commit is None}
+
+    async def _store(self, message: bytes, header: MessageHeader, ack: Ack | None) -> bool:
+        """Store a message and return whether it is on disk."""
+        intake, sender, label = self._intake, self._host, label_of(header)
+        has_id = bool(header.control_id)
+        while True:
+            try:
+                if ack is None or not isinstance(intake, AcknowledgementIntake):
+                    await intake.accept(message, sender=sender, is_repetition_possible=has_id, label=label)
+                elif not await intake.accept_acknowledgement(
+                    message, sender=sender, is_repetition_possible=has_id, label=label
+                ):
+                    self._report_unmatched(ack)
+            except StorageError as error:
+                self._receiver.storage_error = str(error)
+                if self._may_retry is None:
+                    return False
+                await asyncio.sleep(POLL_INTERVAL_S)
+                if not self._may_retry():
+                    return False
+            else:
+                self._receiver.storage_error = ""
+                return True
+
+    def _report_unmatched(self, ack: Ack) -> None:
+        if ack.is_positive:
+            return
+        self._receiver.unmatched_refusals += 1
+        if is_power_of_ten(total := self._receiver.unmatched_refusals):
+            facts = {"peer": self._host, "reason": rejection_reason_of(ack), "answers": total}
+            _log.warning("a rejection received at a source matches no sent message, or several", extra=facts)
+
+
+def _complete_commit(commit: asyncio.Future[StorageError | None], error: StorageError | None) -> None:
+    if not commit.done():
+        commit.set_result(error)
+
+
+def _next(messages: Iterator[Inspected]) -> list[Inspected]:
+    return list(islice(messages, INSPECTED_AT_ONCE))
+
+
+def label_of(header: MessageHeader) -> str:
+    """Return the label of a message's document, or an empty string if it depends on the message's character
+    set.
+    """
+    title = header.title("ascii")
+    return title if title.isascii() else ""
