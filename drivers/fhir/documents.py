@@ -15,8 +15,10 @@ from drivers.fhir.references import compile_nodes
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.transactions import deduplicate_entries
 from gateway.core.document import ABSENT, Absent, Leaf, Select
+from gateway.core.document_editing import Content, Draft, PathUse
 from gateway.core.document_values import PopulatedValue
 from gateway.pipeline.translate.json_document import JsonDocuments
+from gateway.pipeline.translate.json_editing.paths import Path
 from gateway.pipeline.translate.json_nodes import Find, Node
 
 TYPE: Final = "resourceType"
@@ -24,7 +26,7 @@ _TIME: Final = re.compile(r"([\d-]+)T\d\d(:\d\d)?(:[\d.]+)?(Z|[+-].*)?", re.ASCI
 
 
 class FhirDocuments:
-    """Implements `DocumentKind`, `NodeKind`, `BodyKind` and `ConvertingKind`."""
+    """Implements `DocumentKind`, `NodeKind`, `BodyKind`, `ConvertingKind` and `EditableKind`."""
 
     conversions: Final = CONVERSIONS
 
@@ -100,6 +102,28 @@ class FhirDocuments:
         if TYPE not in template and "$include" not in template:
             raise ValueError(f"found no {TYPE}, expected it in the body, such as {TYPE}: Bundle")
         return lambda body: write(deduplicate_entries(body))
+
+    def edit_path(self, path: str, use: PathUse, *, each: str = "") -> Path:
+        """Compile a path of an edit step, which some R4 resource must have. See `EditableKind.edit_path`."""
+        from drivers.fhir.editing import draft, paths  # noqa: F401 - loaded now, not on the event loop
+
+        return paths.compile_path(path, use, each)
+
+    def check_text(self, path: Path, text: str) -> None:
+        """Check a text against the type of the element. See `EditableKind.check_text`."""
+        from drivers.fhir.editing.paths import check_text
+
+        check_text(path, text)
+
+    def check_character_set(self, name: str) -> None:
+        """Accept only UTF-8, as FHIR does."""
+        self._json.check_character_set(name)
+
+    def draft(self, content: Content) -> Draft:
+        """Start to edit a resource in JSON or XML. See `EditableKind.draft`."""
+        from drivers.fhir.editing.draft import FhirDraft
+
+        return FhirDraft(content)
 
     def time_from(self, text: str) -> str:
         """Return the text unchanged, because a FHIR dateTime is already ISO 8601."""

@@ -6,7 +6,9 @@ All methods raise `ValueError` with a message for users. It names field paths, n
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
+from typing import Any, Final, Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
+
+_CHUNK_BYTES: Final = 256 << 10
 
 PathUse: TypeAlias = Literal["read", "write", "remove", "each"]
 EditPath: TypeAlias = Any
@@ -26,6 +28,26 @@ class Content(NamedTuple):
     def of(cls, data: bytes) -> Content:
         """Return the content of a document that is in memory."""
         return cls(len(data), lambda: iter((data,)), data)
+
+    @classmethod
+    def joined(cls, pieces: Sequence[bytes | memoryview]) -> Content:
+        """Return the content that consists of these pieces. A large one is not copied into one block."""
+        size_bytes = sum(map(len, pieces))
+        if size_bytes <= _CHUNK_BYTES:
+            return cls.of(b"".join(pieces))
+
+        def chunks() -> Iterator[bytes]:
+            chunk = bytearray()
+            for piece in pieces:
+                for start in range(0, len(piece), _CHUNK_BYTES):
+                    chunk += piece[start : start + _CHUNK_BYTES]
+                    if len(chunk) >= _CHUNK_BYTES:
+                        yield bytes(chunk)
+                        chunk.clear()
+            if chunk:
+                yield bytes(chunk)
+
+        return cls(size_bytes, chunks)
 
 
 class Draft(Protocol):

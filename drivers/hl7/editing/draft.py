@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from drivers.hl7.editing.coding import ISO_2022, Coding, declared_coding, target_coding
@@ -22,7 +22,7 @@ from drivers.hl7.editing.paths import (
     compile_path,
 )
 from drivers.hl7.editing.tree import Place, Tree
-from drivers.hl7.wire.blocks import BLOCK_BYTES, BYTE_ORDER_MARK
+from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from drivers.hl7.wire.message import DELIMITER_FIELDS, NULL, unescape
 from gateway.core.document_editing import Content
 
@@ -35,7 +35,6 @@ WRITTEN_BYTES_MAX: Final = 256 << 20
 _CHARACTER_SET: Final = compile_path("MSH-18", "write", "")
 _SWITCHING: Final = compile_path("MSH-20", "write", "")  # how a text switches between character sets
 _NULL: Final = NULL.encode()
-_JOINED_BYTES_MAX: Final = 1 << 20  # a larger result stays in pieces
 
 
 class Hl7Draft:
@@ -143,13 +142,7 @@ class Hl7Draft:
 
     def finish(self) -> Content:
         """Return the edited message, or the original content if nothing has changed."""
-        if not self._is_changed:
-            return self._content
-        pieces = list(self._tree.pieces())
-        size_bytes = sum(map(len, pieces))
-        if size_bytes <= _JOINED_BYTES_MAX:
-            return Content.of(b"".join(pieces))
-        return Content(size_bytes, lambda: _chunks(pieces))
+        return Content.joined(list(self._tree.pieces())) if self._is_changed else self._content
 
     def _find(self, path: Path, scope: Place | None) -> list[Place]:
         tree = self._tree
@@ -290,15 +283,3 @@ class Hl7Draft:
 
 def _is_delimiter_field(path: Path) -> bool:
     return path.segment == "MSH" and path.field in DELIMITER_FIELDS
-
-
-def _chunks(pieces: Sequence[bytes]) -> Iterator[bytes]:
-    chunk = bytearray()
-    for piece in pieces:
-        for start in range(0, len(piece), BLOCK_BYTES):
-            chunk += piece[start : start + BLOCK_BYTES]
-            if len(chunk) >= BLOCK_BYTES:
-                yield bytes(chunk)
-                chunk.clear()
-    if chunk:
-        yield bytes(chunk)

@@ -81,7 +81,7 @@ class Tree:
 
     def children(self, place: Place) -> Parts:
         """Return the parts of a place, splitting it if necessary."""
-        parts = place.parts[place.at]
+        parts: bytes | Parts = place.parts[place.at]
         if not isinstance(parts, list):
             parts = self.coding.split(parts, self.separators[place.depth], self._budget)
             self._spend(len(parts))

@@ -21,8 +21,12 @@ from gateway.core.document import (
     Select,
     SingleDocumentError,
 )
+from gateway.core.document_editing import Content, PathUse
 from gateway.core.document_values import PopulatedValue
 from gateway.core.large_json import count_values, decode_in_slices
+from gateway.pipeline.translate.json_editing.draft import JsonDraft, check_character_set
+from gateway.pipeline.translate.json_editing.paths import Path, compile_path
+from gateway.pipeline.translate.json_editing.tree import encode_string
 from gateway.pipeline.translate.json_nodes import Find, Node, compile_nodes, value_of
 from gateway.pipeline.translate.json_values import populated_values
 
@@ -46,7 +50,7 @@ class Part(NamedTuple):
 
 
 class JsonDocuments:
-    """Implements `DocumentKind`."""
+    """Implements `DocumentKind` and `EditableKind`."""
 
     def parts(self, data: bytes, each: str) -> Sequence[Part]:
         """Return one part per item of the list at `each`. Paths refer to that item without an index."""
@@ -148,6 +152,22 @@ class JsonDocuments:
         if not isinstance(template, dict):
             raise ValueError("found a body of another type, expected an object")
         return _encode
+
+    def edit_path(self, path: str, use: PathUse, *, each: str = "") -> Path:
+        """Compile a path of an edit step. See `EditableKind.edit_path`."""
+        return compile_path(path, use, each)
+
+    def check_text(self, path: Path, text: str) -> None:  # noqa: ARG002 - as `EditableKind.check_text`
+        """Check that the text can be a JSON string."""
+        encode_string(text)
+
+    def check_character_set(self, name: str) -> None:
+        """Accept only UTF-8."""
+        check_character_set(name)
+
+    def draft(self, content: Content) -> JsonDraft:
+        """Start to edit a document. See `EditableKind.draft`."""
+        return JsonDraft(content)
 
     def time_from(self, text: str) -> str:
         """Return the time unchanged, since it is already ISO 8601."""

@@ -1,0 +1,160 @@
+"""A plain JSON document that is being edited."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from gateway.core.document_editing import Content
+from gateway.pipeline.translate.json_editing.paths import (
+    ALL,
+    NEW,
+    Budget,
+    Path,
+    Steps,
+    check_appended,
+    pick,
+    shared_steps,
+)
+from gateway.pipeline.translate.json_editing.tree import (
+    NULL,
+    NUMBER,
+    JsonText,
+    Value,
+    encode_string,
+    read_content,
+)
+
+_BOOLEANS: Final = ("true", "false")
+
+
+def check_character_set(name: str) -> None:
+    """Raise ValueError unless the name means UTF-8, the only encoding of JSON (RFC 8259, section 8.1)."""
+    if name.upper() not in {"UTF-8", "UTF8", "UNICODE UTF-8"}:
+        raise ValueError(f"found {name!r}, expected UTF-8, the only character set of this type")
+
+
+class JsonDraft:
+    """Implements `Draft`. A scope is a `Value`."""
+
+    def __init__(self, content: Content) -> None:
+        """Raises ValueError if the content is not a JSON object, or is too large."""
+        self._content: Final = content
+        self._text: Final = JsonText(read_content(content))
+        self._budget: Final = Budget()
+        self._is_changed = False
+
+    def scopes(self, path: Path) -> Sequence[Value]:
+        """Return the values at a path. A list without an index stands for its items."""
+        values = self._find(self._text.root, path.steps)
+        if isinstance(path.steps[-1], int):
+            return values
+        return [
+            item for value in values for item in (self._find(value, (ALL,)) if value.is_array else [value])
+        ]
+
+    def texts(self, path: Path, scope: Value | None) -> Sequence[str]:
+        """Return the values at a path. As in routes, a wildcard gives an empty text for null."""
+        texts = [value.text() for value in self._find(self._start(path, scope), path.steps)]
+        return texts if ALL in path.steps else list(filter(None, texts))
+
+    def set(self, path: Path, text: str, scope: Value | None) -> None:
+        """Set a value. It is a string, unless it replaces a number or a boolean and can be one."""
+        for value in self._create(self._start(path, scope), path.steps):
+            self._set(value, text)
+
+    def copy(self, target: Path, source: Path, scope: Value | None) -> None:
+        """Copy a value, an object or a list. A wildcard in both paths means the same item."""
+        count = shared_steps(target, source)
+        pairs = [(self._start(target, scope), self._start(source, scope))]
+        if count:
+            pairs = [(item, item) for item in self._find(pairs[0][0], target.steps[:count])]
+        for target_start, source_start in pairs:
+            found = self._find(source_start, source.steps[count:])
+            if len(found) > 1:
+                raise ValueError(
+                    f"found {len(found)} values to copy, expected one: add an index, or use `each`"
+                )
+            if not found:
+                self._remove(target_start, target.steps[count:])
+                continue
+            data = b"".join(found[0].pieces())
+            for value in self._create(target_start, target.steps[count:]):
+                self._replace(value, data)
+
+    def remove(self, path: Path, scope: Value | None) -> None:
+        """Remove members or items. An object or a list that becomes empty stays."""
+        self._remove(self._start(path, scope), path.steps)
+
+    def transform(self, path: Path, function: Callable[[str], str], scope: Value | None) -> None:
+        """Change the values at a path, as `set` does."""
+        for value in self._find(self._start(path, scope), path.steps):
+            if text := value.text():
+                self._set(value, function(text))
+
+    def recode(self, character_set: str) -> None:
+        """Accept UTF-8, which the document already uses."""
+        check_character_set(character_set)
+
+    def finish(self) -> Content:
+        """Return the edited document, or the original content if nothing has changed."""
+        return Content.joined(self._text.pieces()) if self._is_changed else self._content
+
+    def _start(self, path: Path, scope: Value | None) -> Value:
+        return scope if path.is_relative and scope is not None else self._text.root
+
+    def _find(self, start: Value, steps: Steps) -> list[Value]:
+        values = [start]
+        for step in steps:
+            values = [child for value in values for child in self._children(value, step)]
+        return values
+
+    def _children(self, value: Value, step: str | int) -> list[Value]:
+        if isinstance(step, str):
+            if value.is_array:
+                raise ValueError(
+                    f"found a list before {step}, expected an object: add [0] or [*] to the path"
+                )
+            child = value.items(self._budget).get(step)
+            return [] if child is None else [child]
+        if not value.is_array and not value.is_null:
+            raise ValueError("found an object or a single value, expected a list: leave out the index")
+        return [] if step == NEW else pick(value.items(self._budget).values(), step, self._budget)
+
+    def _create(self, start: Value, steps: Steps) -> list[Value]:
+        """Return the values at a path. Those that are missing after the last wildcard are added as null."""
+        count = shared_steps(Path(steps), Path(steps))
+        values = self._find(start, steps[:count])
+        for step in steps[count:]:
+            values = [
+                next(iter(self._children(value, step)), None) or self._add(value, step) for value in values
+            ]
+        return values
+
+    def _add(self, parent: Value, step: str | int) -> Value:
+        if parent.is_null:
+            parent.replace(b"{}" if isinstance(step, str) else b"[]")
+        if isinstance(step, int):
+            check_appended(len(parent.items(self._budget)), step)
+        elif not parent.is_object:
+            raise ValueError(f"found a single value before {step}, expected an object")
+        self._is_changed = True
+        return parent.append(step if isinstance(step, str) else None, NULL, self._budget)
+
+    def _set(self, value: Value, text: str) -> None:
+        old = value.text()
+        if old == text and not value.is_null:
+            return
+        is_same_type = text in _BOOLEANS if old in _BOOLEANS else NUMBER.fullmatch(text) is not None
+        is_literal = is_same_type and not value.is_string and not value.is_null
+        self._replace(value, text.encode() if is_literal else encode_string(text))
+
+    def _replace(self, value: Value, data: bytes) -> None:
+        self._budget.write(len(data))
+        value.replace(data)
+        self._is_changed = True
+
+    def _remove(self, start: Value, steps: Steps) -> None:
+        for value in self._find(start, steps):
+            value.remove()
+            self._is_changed = True
