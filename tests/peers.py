@@ -44,6 +44,7 @@ class Source(enum.Enum):
     """How a peer is installed."""
 
     DEBIAN = "apt-get install"
+    PLUGIN = "apt-get install the plug-in"
     PYPI = "pip install"
     NPM = "script/setup --test installs, with node and npm,"
     NPM_LONG = "script/test all installs, with node and npm,"
@@ -68,6 +69,8 @@ class Peer(msgspec.Struct, frozen=True):
             return shutil.which(self.look_for) or shutil.which(
                 self.look_for, path="/usr/sbin:/usr/local/sbin"
             )
+        if self.source is Source.PLUGIN:
+            return self.look_for if Path(self.look_for).is_file() else None
         if self.source in {Source.NPM, Source.NPM_LONG}:
             folder = ROOT / self.look_for
             return str(folder) if shutil.which("node") and (folder / "node_modules").is_dir() else None
@@ -123,6 +126,10 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "zephyr-native": Peer(".boards", Source.FETCHED, "Zephyr's SMP server for Linux", x86_only=True),
         "dcmtk": Peer("storescp", Source.DEBIAN, "dcmtk"),
         "Orthanc": Peer("Orthanc", Source.DEBIAN, "orthanc"),
+        "orthanc-dicomweb": Peer(
+            "/usr/share/orthanc/plugins/libOrthancDicomWeb.so", Source.PLUGIN, "orthanc-dicomweb"
+        ),
+        "dicomweb-client": Peer("dicomweb_client", Source.PYPI, "dicomweb-client"),
         "openssl": Peer("openssl", Source.DEBIAN, "openssl"),
         "softhsm": Peer("softhsm2-util", Source.DEBIAN, "softhsm2"),
         "etcd": Peer("etcd", Source.DEBIAN, "etcd-server"),

@@ -93,7 +93,9 @@ def test_only_features_import_features(graph: grimp.ImportGraph) -> None:
 def test_drivers_do_not_import_each_other(graph: grimp.ImportGraph) -> None:
     imports = graph.find_matching_direct_imports("drivers.** -> drivers.**")
     assert imports
-    assert [edge for edge in imports if len({name.split(".")[1] for name in edge.values()}) > 1] == []
+    pairs = {(edge["importer"].split(".")[1], edge["imported"].split(".")[1]) for edge in imports}
+    # DICOMweb is a second transport for the same objects, with the same index and child process.
+    assert {pair for pair in pairs if pair[0] != pair[1]} == {("dicomweb", "dicom")}
 
 
 def test_no_string_hides_the_import_of_a_feature(graph: grimp.ImportGraph) -> None:

@@ -32,6 +32,12 @@ _CODECS: Final = (  # module and package
 )
 
 
+def missing_codecs() -> tuple[str, str] | None:
+    """Return the found and expected texts for the first library that decompression lacks, if any."""
+    lacks = (missing_library(module, package=name, extra="dicom-codecs") for module, name in _CODECS)
+    return next(filter(None, lacks), None)
+
+
 def _title(value: object) -> object:
     """Validate an AE title (PS3.5, 6.2)."""
     text = value.strip() if isinstance(value, str) else ""
@@ -278,8 +284,7 @@ class DicomDestination(TlsKeys, DestinationModel):
         yield from super().problems()
         if lack := missing_library("pynetdicom", package="pynetdicom", extra="dicom"):
             yield Problem(("driver",), *lack)
-        lacks = (missing_library(module, package=name, extra="dicom-codecs") for module, name in _CODECS)
-        if self.decompress and (lack := next(filter(None, lacks), None)):
+        if self.decompress and (lack := missing_codecs()):
             yield Problem(("decompress",), *lack)
         present = [name for name in ("host", "title") if getattr(self, name) is not None]
         if self.worklist is None:

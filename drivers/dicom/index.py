@@ -114,14 +114,14 @@ class ObjectIndex:
         with transaction(self._database) as database:
             database.execute("DELETE FROM objects WHERE (epoch, number) = (?, ?)", _position(document))
 
-    def find(self, level: str, keys: Mapping[str, str]) -> Iterator[Mapping[str, str]]:
-        """Yield one entry for each matching entity at a query level (PS3.4, C.2.2.2)."""
+    def find(self, level: str, keys: Mapping[str, str], *, offset: int = 0) -> Iterator[Mapping[str, str]]:
+        """Yield one entry for each matching entity at a query level (PS3.4, C.2.2.2), from `offset` on."""
         entity = ", ".join(f'"{name}"' for name in LEVELS[level])
         condition, values = _conditions(keys)
         columns = ", ".join(f'"{name}"' for name in INDEXED)
         # names of ours
         query = f"SELECT {columns} FROM objects WHERE {condition} GROUP BY {entity} ORDER BY rowid"  # noqa: S608
-        for row in self._database.execute(query, values):
+        for row in self._database.execute(f"{query} LIMIT -1 OFFSET ?", [*values, offset]):
             entry = dict(zip(INDEXED, map(str, row), strict=True))
             yield {**entry, **self.totals(level, entry)}
 
@@ -138,6 +138,14 @@ class ObjectIndex:
             "studies": str(row[2]),
             "modalities": "\\".join(filter(None, str(row[3] or "").split(","))),
         }
+
+    def locations(self, keys: Mapping[str, str]) -> list[tuple[str, ...]]:
+        """Return the document ID, transfer syntax, and study, series and instance UID of matching objects."""
+        condition, values = _conditions(keys)
+        columns = '"TransferSyntaxUID", "StudyInstanceUID", "SeriesInstanceUID", "SOPInstanceUID"'
+        # as above
+        query = f"SELECT epoch, number, {columns} FROM objects WHERE {condition} ORDER BY rowid"  # noqa: S608
+        return [(_document_id(*row[:2]), *row[2:]) for row in self._database.execute(query, values)]
 
     def documents(self, keys: Mapping[str, str]) -> list[tuple[str, str]]:
         """Return (document ID, SOP Instance UID) for all matching objects."""

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from drivers.dicom.index import ObjectIndex, remove_index
 from drivers.dicom.reindexing import redecode
@@ -22,7 +22,9 @@ from gateway.core.errors import StorageError
 from gateway.core.poison import PoisonInputError, isolated
 
 _log = logging.getLogger("gateway.documents")
+T = TypeVar("T")
 
+QUICK_CHECK_S: Final = 0.1  # a check for new objects that takes longer is not repeated for each query
 RETRY_S: Final = 5.0
 CLEAN_S: Final = 60.0  # interval for removing deleted objects from the index
 BATCH_MAX: Final = 500  # objects added to the index per transaction
@@ -44,6 +46,27 @@ class IndexUpdater:
         self._indexed = 0
         self._skipped = ""  # the last object that could not be indexed, and why
         self._failure = ""
+        self._queries: list[asyncio.Future[None]] = []  # waiting for the next check for new objects
+        self._check_at_s = 0.0
+
+    async def query(self, work: Callable[[ObjectIndex], T]) -> T:
+        """Index the objects that any source has stored so far, then run `work` on the index's thread.
+
+        Waits while the index is being built. Raises `StorageError`.
+        """
+        if self._failure:
+            raise StorageError(f"the query index is being rebuilt: {self._failure}")
+        if self._pending or time.monotonic() >= self._check_at_s:
+            checked = asyncio.get_running_loop().create_future()
+            self._queries = [*(waiter for waiter in self._queries if not waiter.done()), checked]
+            self._added.set()
+            await checked
+        if self._index is None:
+            raise StorageError("the query index is not open")
+        try:
+            return await self._thread.run(partial(work, self._index))
+        except sqlite3.Error as error:
+            raise StorageError(f"the query index cannot be read: {error}") from error
 
     def wake(self) -> None:
         """Signal that an object was stored."""
@@ -97,9 +120,16 @@ class IndexUpdater:
         clean_at_s = 0.0
         while True:
             self._added.clear()
-            pending = self._pending
+            pending, queries, began_s = self._pending, self._queries, time.monotonic()
+            self._queries = []
             while await self._thread.run(partial(self._add_next, index, archive, lambda document: document)):
-                pass
+                began_s = time.monotonic()
+            # The last call reads past all newer documents of other types, which can be many.
+            check_s = time.monotonic() - began_s
+            self._check_at_s = 0.0 if check_s < QUICK_CHECK_S else time.monotonic() + 10 * check_s
+            for waiter in queries:
+                if not waiter.done():
+                    waiter.set_result(None)
             self._pending -= pending
             if time.monotonic() >= clean_at_s:
                 await self._thread.run(lambda: index.remove_before(_oldest(archive)))

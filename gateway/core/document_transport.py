@@ -145,6 +145,25 @@ class DocumentArchive(Protocol):
         ...
 
 
+class ArchivedContent(NamedTuple):
+    """Access to the bytes of a stored document."""
+
+    chunks: Callable[[], Iterator[bytes]]  # blocks, and raises `StorageError`
+    file: Path | None  # a file with exactly these bytes, unless the document is small; never modify it
+
+
+@runtime_checkable
+class RandomAccessArchive(DocumentArchive, Protocol):
+    """A `DocumentArchive` whose documents can be read in part."""
+
+    def locate(self, document: str, *, by: str) -> ArchivedContent | None:
+        """Return a document's content, auditing `by` as the reader, or None if it no longer exists.
+
+        Raises `StorageError`.
+        """
+        ...
+
+
 @runtime_checkable
 class AccessAudit(Protocol):
     """A `DocumentIntake` that records each access in the audit log before data is disclosed."""

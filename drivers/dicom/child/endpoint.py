@@ -17,6 +17,7 @@ from drivers.dicom.child.connections import Connections
 from drivers.dicom.child.fetch_requests import FetchRequests
 from drivers.dicom.child.receiving import Receiving
 from drivers.dicom.child.sending import Sending
+from drivers.dicom.child.web_parts import WebJobs
 from gateway.core.poison import failure_reason
 
 END_TIMEOUT_S: Final = 600.0  # a stopped destination may still be converting a large object
@@ -52,6 +53,9 @@ class _Endpoint:
         elif settings["role"] == "send":
             sending = Sending(settings, channel.notify)
             self._handle_requests(sending.send, sending.connections)
+        elif settings["role"] == "web":
+            with contextlib.closing(WebJobs()) as jobs:
+                self._handle_requests(jobs.run, self._connections)
         else:
             fetching = FetchRequests(channel, settings)
             self._handle_requests(fetching.fetch, fetching.connections)

@@ -12,6 +12,7 @@ import click
 from pydantic import ValidationError
 
 from gateway.config.load import load
+from gateway.config.model import Model
 from gateway.config.models import Link
 from gateway.config.scalars import choice
 from gateway.config.site import LinkSpec
@@ -19,6 +20,7 @@ from gateway.core.errors import ConfigError, Problem
 from gateway.core.point import Value
 from gateway.pipeline.plan.kinds import kinds
 
+AnyModel = TypeVar("AnyModel", bound=Model)
 M = TypeVar("M", bound=Link)
 Tls: TypeAlias = ssl.SSLContext | None
 OpenTls: TypeAlias = Callable[[LinkSpec, M], tuple[Tls, Iterable[Problem]]]
@@ -50,6 +52,14 @@ def link_of_options(
     driver: str, options: Mapping[str, Any], model: type[M], open_tls: OpenTls[M]
 ) -> tuple[M, Tls]:
     """Build a link from options that mirror its YAML keys, ignoring None. Raises `click.UsageError`."""
+    link = model_of_options(driver, options, model)
+    context, problems = open_tls(LinkSpec(name="device", driver=driver, model=link, path=()), link)
+    _raise_first_problem(problems)
+    return link, context
+
+
+def model_of_options(driver: str, options: Mapping[str, Any], model: type[AnyModel]) -> AnyModel:
+    """Build any driver's model from options that mirror its YAML keys. Raises `click.UsageError`."""
     settings = {
         key: str(value) if isinstance(value, Path) else value
         for key, value in options.items()
@@ -61,9 +71,7 @@ def link_of_options(
         detail = error.errors(include_url=False)[0]
         raise click.UsageError(f"{_option(detail['loc'])}{detail['msg']}") from None
     _raise_first_problem(link.problems())
-    context, problems = open_tls(LinkSpec(name="device", driver=driver, model=link, path=()), link)
-    _raise_first_problem(problems)
-    return link, context
+    return link
 
 
 def _raise_first_problem(problems: Iterable[Problem]) -> None:

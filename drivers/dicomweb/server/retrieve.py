@@ -1,0 +1,184 @@
+"""WADO-RS: serves stored objects, their metadata, frames and bulk data (PS3.18, 10.4)."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from drivers.dicom.child.channel import Message
+from drivers.dicom.wire.dataset import BIG_ENDIAN, DEFLATED, IMPLICIT
+from drivers.dicomweb.jobs import Jobs
+from drivers.dicomweb.scratch import Scratch, file_chunks
+from drivers.dicomweb.server.exchange import Exchange, RequestError
+from drivers.dicomweb.server.holdings import Holdings
+from drivers.dicomweb.wire import media
+from drivers.dicomweb.wire.identity import UID, resource_url
+from drivers.dicomweb.wire.multipart import PART_TAIL, closing_delimiter, part_head
+from gateway.core.document_transport import ArchivedContent
+
+_AUDIT_BATCH: Final = 32  # objects whose audit records are written together
+_CONVERTIBLE: Final = frozenset({IMPLICIT, BIG_ENDIAN, DEFLATED})
+_NOT_FOUND: Final = "found no stored object at this URL: it was never received, or has expired"
+
+
+class _Object(NamedTuple):
+    document: str
+    syntax: str
+    url: str
+
+
+class _Parts:
+    """Writes a response. It begins with its first part, so that earlier errors still get their status."""
+
+    def __init__(self, exchange: Exchange, scratch: Scratch, *, is_multipart: bool) -> None:
+        self._exchange: Final = exchange
+        self._stream: Final = exchange.stream
+        self._scratch: Final = scratch
+        self._boundary: Final = secrets.token_hex(20) if is_multipart else ""
+
+    async def add(self, media_type: str, syntax: str, location: str, chunks: Iterable[bytes]) -> None:
+        stream, boundary = self._stream, self._boundary
+        content_type = media_type + (f"; transfer-syntax={syntax}" if UID.fullmatch(syntax) else "")
+        if stream.can_respond:
+            outer = f'{media.MULTIPART}; type="{media_type}"; boundary={boundary}'
+            await stream.start_response(200, [("Content-Type", outer if boundary else content_type)])
+        await stream.write(part_head(boundary, content_type, location) if boundary else b"")
+        await self._exchange.send(self._scratch.read(chunks))
+        await stream.write(PART_TAIL if boundary else b"")
+
+    async def end(self) -> None:
+        if self._stream.can_respond:
+            raise RequestError(404, _NOT_FOUND)
+        await self._stream.write(closing_delimiter(self._boundary) if self._boundary else b"")
+        await self._stream.end_response()
+
+
+class Retrieve:
+    """Handles retrieve requests. Nothing of an object is sent before its audit record is on disk."""
+
+    def __init__(self, holdings: Holdings, scratch: Scratch, jobs: Jobs) -> None:
+        self._holdings: Final = holdings
+        self._scratch: Final = scratch
+        self._jobs: Final = jobs
+
+    async def instances(self, exchange: Exchange) -> None:
+        """Respond with the objects of a study or series, or with one object."""
+        objects = await self._find(exchange)
+        forms = {syntax: _instance_form(exchange, syntax) for syntax in {item.syntax for item in objects}}
+        parts = _Parts(
+            exchange, self._scratch, is_multipart=any(form.is_multipart for form in forms.values())
+        )
+        async for item, content in self._disclose(exchange, objects, "instances"):
+            syntax = forms[item.syntax].syntax
+            if syntax == item.syntax:
+                await parts.add(media.DICOM, syntax, item.url, content.chunks())
+                continue
+            async with self._prepared(content, {"job": "convert"}) as (result, _):
+                await parts.add(media.DICOM, syntax, item.url, file_chunks(Path(result["path"])))
+        await parts.end()
+
+    async def metadata(self, exchange: Exchange) -> None:
+        """Respond with all attributes of the objects. Long values are replaced by their URLs."""
+        if not media.accepts_json(exchange.accept):
+            raise RequestError(406, f"found another Accept, expected {media.JSON}")
+        stream = exchange.stream
+        async for item, content in self._disclose(exchange, await self._find(exchange), "metadata"):
+            async with self._prepared(content, {"job": "metadata", "url": item.url}) as (_, out):
+                separator = b"[" if stream.can_respond else b","
+                if stream.can_respond:
+                    await stream.start_response(200, [("Content-Type", media.JSON)])
+                await stream.write(separator)
+                await exchange.send(self._scratch.read(file_chunks(out)))
+        if stream.can_respond:
+            raise RequestError(404, _NOT_FOUND)
+        await stream.write(b"]")
+        await stream.end_response()
+
+    async def frames(self, exchange: Exchange, numbers: Sequence[int]) -> None:
+        """Respond with frames of one object, numbered from 1, in this order."""
+        await self._values(exchange, {"job": "frames", "frames": numbers})
+
+    async def bulk_data(self, exchange: Exchange, element: Sequence[int]) -> None:
+        """Respond with the value of one attribute, given by tags and the numbers of items."""
+        await self._values(exchange, {"job": "bulk", "element": element})
+
+    async def _values(self, exchange: Exchange, job: Message) -> None:
+        async for item, content in self._disclose(exchange, await self._find(exchange), job["job"]):
+            async with self._prepared(content, job) as (result, out):
+                values = msgspec.json.decode(await self._scratch.thread.run(out.read_bytes))
+                syntax, path = result["syntax"], Path(result["path"])
+                media_type = media.pixel_media_type(syntax)
+                ranges = [
+                    entry for entry in exchange.accept if len(values) == 1 or entry.covers(media.MULTIPART)
+                ]
+                if (form := media.select(ranges, media_type, [syntax], syntax)) is None:
+                    raise _not_acceptable(media_type, syntax)
+                parts = _Parts(exchange, self._scratch, is_multipart=form.is_multipart)
+                for index, spans in enumerate(values):
+                    location = f"{item.url}/frames/{job['frames'][index]}" if "frames" in job else ""
+                    await parts.add(media_type, syntax, location, file_chunks(path, spans))
+                await parts.end()
+                return
+        raise RequestError(404, _NOT_FOUND)
+
+    async def _find(self, exchange: Exchange) -> Sequence[_Object]:
+        rows = await self._holdings.query(lambda index: index.locations(exchange.uids))
+        return [
+            _Object(document, syntax, resource_url(exchange.base_url, *uids))
+            for document, syntax, *uids in rows
+        ]
+
+    async def _disclose(
+        self, exchange: Exchange, objects: Sequence[_Object], subject: str
+    ) -> AsyncIterator[tuple[_Object, ArchivedContent]]:
+        """Yield the objects that are still stored, once the audit log has them."""
+        holdings = self._holdings
+
+        def locate(batch: Sequence[_Object]) -> list[ArchivedContent | None]:
+            return [holdings.archive.locate(item.document, by=exchange.by) for item in batch]
+
+        for start in range(0, len(objects), _AUDIT_BATCH):
+            batch = objects[start : start + _AUDIT_BATCH]
+            contents = await self._scratch.thread.run(partial(locate, batch))
+            await holdings.audit.record_access("read", by=exchange.by, resources=[f"WADO-RS {subject}"])
+            for item, content in zip(batch, contents, strict=True):
+                if content is None:
+                    await holdings.index.remove(item.document)
+                else:
+                    yield item, content
+
+    @contextlib.asynccontextmanager
+    async def _prepared(self, content: ArchivedContent, job: Message) -> AsyncGenerator[tuple[Message, Path]]:
+        """Run a job of the DICOM process. Yield its result and its file `out`."""
+        async with self._jobs.run(content, job) as (result, out):
+            if "missing" in result:
+                raise RequestError(404, result["missing"])
+            if reason := result.get("unsupported") or result.get("poison"):
+                raise RequestError(
+                    406, f"an object is available only as stored (transfer-syntax=*): {reason}"
+                )
+            if "error" in result:
+                raise RequestError(503, result["error"])
+            yield result, out
+
+
+def _instance_form(exchange: Exchange, stored: str) -> media.Representation:
+    """Select the transfer syntax for objects that are stored in `stored`. Raises `RequestError`."""
+    offered, default = [stored, media.EXPLICIT], media.EXPLICIT if stored in _CONVERTIBLE else stored
+    is_single = "SOPInstanceUID" in exchange.uids
+    ranges = [entry for entry in exchange.accept if is_single or entry.covers(media.MULTIPART)]
+    if (form := media.select(ranges, media.DICOM, offered, default)) is None:
+        raise _not_acceptable(media.DICOM, stored)
+    return form
+
+
+def _not_acceptable(media_type: str, syntax: str) -> RequestError:
+    stored = f" (stored as {syntax})" if UID.fullmatch(syntax) else ""
+    expected = f'{media.MULTIPART}; type="{media_type}"; transfer-syntax=*'
+    return RequestError(406, f"found another Accept, expected {expected}{stored}")

@@ -1,0 +1,4 @@
+"""The commands of the DICOMweb driver.
+
+A running gateway does not import them.
+"""
