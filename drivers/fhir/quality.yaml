@@ -15,7 +15,10 @@ fhirpath: # used for invariants
   normative functions, FHIR-specific functions, and most of release 3; partial-precision dates, UCUM units: {status: done, proof: &fhirpath [tests/drivers/fhir/fhirpath/test_fhirpath.py]}
   results that precision, units or missing codes leave undecidable are reported as not checked, never guessed: {status: done, proof: *fhirpath}
   untrusted expressions and patterns are evaluated in bounded time: {status: done, proof: *fhirpath}
-  sort, comparable, subsumes, elementDefinition, slice: {status: exempt, why: "no R4 invariant uses them. A user's invariant that uses them is reported as not checked"}
+  HL7's FHIRPath suite for R4, with a reason for each case that differs: {status: done, proof: [tests/drivers/fhir/fhirpath/test_fhirpath_suite.py]}
+  limits on time and memory; today(), now() and conformsTo() in invariants: {status: done, proof: [tests/drivers/fhir/fhirpath/test_fhirpath_limits.py]}
+  "today() with an unsynchronised clock": {status: todo, why: "only a clock before 2025 is detected"}
+  subsumes, elementDefinition, slice: {status: exempt, why: "no R4 invariant uses them. A user's invariant that uses them is reported as not checked"}
 
 packages: # profiles, value sets and code systems
   .tgz, .zip, folders and single definitions; endless archives, path traversal and invalid JSON are rejected: {status: done, proof: [tests/drivers/fhir/packages/test_fhir_packages.py]}
@@ -31,6 +34,10 @@ validation: # gateway validate, JSON and XML
   SNOMED CT codes from a user's package; known countries, currencies, languages, media types and units; display names of codes: {status: done, proof: [tests/drivers/fhir/validation/test_fhir_codes.py]}
   results match the official validator's engine on all examples, on each with an injected error, and on US Core profiles; each difference cites a clause: {status: done, proof: [tests/drivers/fhir/test_fhir_verdicts.py]}
   the same comparison with @medplum/core and the fhir package: {status: done, proof: [tests/drivers/fhir/test_fhir_node_verdicts.py]}
+  "a QuestionnaireResponse is checked against its Questionnaire from a package, the Bundle or its container, or reported as not checked": {status: done, proof: [tests/drivers/fhir/validation/test_fhir_questionnaires.py]}
+  calculated answers and options, sub-questionnaires, constraints and launch contexts of a Questionnaire: {status: exempt, why: "they are reported as not checked"}
+  profiles of nested resources and primitive types, extensions that add rules, global profiles, differentials against their base: {status: done, proof: [tests/drivers/fhir/validation/test_fhir_profile_rules.py]}
+  vital signs profiles inferred from LOINC codes, obligation profiles, Bundle.signature: {status: todo, why: "see the limits in docs/fhir-validation.md"}
   three-letter and numeric country codes, most UCUM tables: {status: exempt, why: "reported as not checked: the gateway does not include these codes"}
 
 maps: # translation_maps/documents
