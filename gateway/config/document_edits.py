@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Annotated, Any, Final, Literal, TypeAlias
+from typing import Annotated, Any, ClassVar, Final, Literal, TypeAlias
 
 from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 
+from gateway.config.form_hints import FormHints
 from gateway.config.model import Model
 from gateway.config.scalars import format_choices, format_value
 from gateway.config.values import fault
@@ -61,9 +62,11 @@ class Lookup(Model):
 class Replacement(Model):
     """A regular expression, and the text that replaces each of its matches."""
 
+    form_hints: ClassVar[FormHints] = FormHints(literal=("pattern", "with"))
+
     pattern: str = Field(min_length=1, description="A regular expression in the syntax of RE2.")
     text: str = Field(
-        alias="with", description="The new text. `$1` or `${name}` inserts a group, and `$$` a dollar sign."
+        alias="with", description="The new text. `$1` or `$<name>` inserts a group, and `$$` a dollar sign."
     )
 
 
@@ -73,6 +76,10 @@ def _expand_lookup(value: object) -> object:
 
 class EditStep(Model):
     """One step of an edit. It has exactly one action, and optionally `each` and `when`."""
+
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=ACTIONS, actions=ACTIONS, literal=("set",), labels={"charset": "Character set"}
+    )
 
     each: str = Field(
         "", description="A segment, repetition or item: the step is applied to each occurrence."

@@ -127,7 +127,8 @@ class DocumentRoute(Model):
 
     form_hints: ClassVar[FormHints] = FormHints(
         refers={"to": ("destination", "uplink"), "from": ("source",), "map": ("document map",)},
-        common=("from", "to", "map"),
+        common=("from", "to", "map", "edit"),
+        ordered=("edit",),
     )
 
     to: Texts = Field(

@@ -28,6 +28,9 @@ class FormHints(msgspec.Struct, frozen=True, kw_only=True):
     refers: Mapping[str, tuple[str, ...]] = {}
     # Keys that apply only while another key has one of some values: {"port": ("transport", "serial")}.
     shown_if: Mapping[str, tuple[str, ...]] = {}
+    actions: tuple[str, ...] = ()  # keys of which exactly one is written; a menu selects it
+    literal: tuple[str, ...] = ()  # keys whose texts keep their spaces, and may be empty
+    ordered: tuple[str, ...] = ()  # lists of steps, which are numbered and can be moved
 
 
 def hints_of(model: type) -> FormHints:
@@ -44,5 +47,8 @@ def hints_of(model: type) -> FormHints:
                 initial={**combined.initial, **hints.initial},
                 refers={**combined.refers, **hints.refers},
                 shown_if={**combined.shown_if, **hints.shown_if},
+                actions=hints.actions or combined.actions,
+                literal=(*combined.literal, *hints.literal),
+                ordered=(*combined.ordered, *hints.ordered),
             )
     return combined

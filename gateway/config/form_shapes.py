@@ -67,6 +67,8 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     variants: tuple[Variant, ...] = ()  # a mapping with known keys
     is_free: bool = False  # any data
     is_optional: bool = False  # leaving it out differs from an empty mapping
+    is_literal: bool = False  # a text that keeps its spaces, and may be empty
+    is_ordered: bool = False  # a list of steps, which are numbered and can be moved
 
 
 class FormField(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -78,6 +80,7 @@ class FormField(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     help: str = ""
     is_required: bool = False
     is_common: bool = False
+    is_action: bool = False  # exactly one of the group's actions is written
     is_hidden: bool = False  # it is edited elsewhere, like the tags of a device
     default: Any = None
     initial: Any = None
@@ -199,12 +202,17 @@ class Shapes:
         self, key: str, schema: Mapping[str, Any], definitions: Mapping[str, Any], hints: FormHints
     ) -> FormField:
         shape = self.shape(schema, definitions)
+        if key in hints.literal:
+            values = shape.values and replace(shape.values, is_literal=True)
+            shape = replace(shape, values=values, is_literal=values is None)
+        shape = replace(shape, is_ordered=key in hints.ordered)
         about = self.groups.get(shape.variants[0].group) if shape.variants else None
         return FormField(
             key=key,
             label=hints.labels.get(key) or _label(key, is_secret=shape.is_secret),
             shape=shape,
             help=schema.get("description") or ("" if about is None else about.about),
+            is_action=key in hints.actions,
             default=schema.get("default"),
             initial=hints.initial.get(key),
             example=hints.examples.get(key, ""),

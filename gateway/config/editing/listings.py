@@ -80,5 +80,7 @@ def _summary(value: Any, collection: Collection) -> list[tuple[str, str]]:
 
 
 def _text(value: Any) -> str:
+    if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
+        value = [" ".join(map(str, item)) for item in value]
     text = ", ".join(map(str, value)) if isinstance(value, dict | list) else str(value)
     return text if len(text) <= _TEXT_MAX else f"{text[:_TEXT_MAX]}…"

@@ -3,7 +3,7 @@
 
 import { button } from "./dialogs.js";
 import { element, richText } from "./elements.js";
-import { choiceInput, commaInput, freeInput, isMapping, isScalar, isUnset, newId, secretInput, textInput, tickInput, valueText } from "./entry-inputs.js";
+import { SEPARATOR, choiceInput, commaInput, freeInput, isMapping, isScalar, isUnset, newId, secretInput, textInput, tickInput, valueText } from "./entry-inputs.js";
 
 const hasScalars = (shape) => Boolean(shape.types || shape.choices);
 const isOnlyScalar = (shape) => hasScalars(shape) && !shape.items && !shape.values && !shape.variants && !shape.is_free;
@@ -20,14 +20,14 @@ function alternatives(shape, { groups }) {
   const ways = [];
   const isInline = shape.items && isOnlyScalar(shape.items);
   if (isInline) {
-    const isItem = (item) => isScalar(item) && !/[,\n]/.test(item);
+    const isItem = (item) => isScalar(item) && !SEPARATOR.test(item) && !/\n/.test(item);
     const hasTicks = !shape.items.types && !shape.types && (shape.choices ?? []).every((choice) => shape.items.choices.includes(choice));
     ways.push({ title: "values", fits: (value) => [value].flat().every(isItem), build: (value, options) => (hasTicks ? tickInput : commaInput)(shape, value, options) });
   } else if (hasScalars(shape)) {
     const build = (value, options) => (shape.is_secret ? secretInput(value, options) : (shape.types ? textInput : choiceInput)(shape, value, options));
     ways.push({ title: "value", fits: isScalar, build });
   }
-  if (shape.items) ways.push({ title: "list", isFallback: isInline, fits: Array.isArray, build: (value, options) => rowsControl(shape.items, value, options, false) });
+  if (shape.items) ways.push({ title: "list", isFallback: isInline, fits: Array.isArray, build: (value, options) => rowsControl(shape.items, value, options, false, shape.is_ordered) });
   if (shape.values) ways.push({ title: "mapping", fits: isMapping, build: (value, options) => rowsControl(shape.values, value, options, true) });
   for (const variant of shape.variants ?? []) {
     const { fields } = groups[variant.group];
@@ -94,8 +94,8 @@ function foldingControl(build, value, { id, name, fallback }, isOptional) {
 }
 
 /** A list, or a mapping with free keys. */
-function rowsControl(shape, value, options, hasKeys) {
-  const rows = new Set();
+function rowsControl(shape, value, options, hasKeys, isOrdered = false) {
+  let rows = [];
   const list = element("div", { className: "rows" });
   function add(key, item) {
     const name = `${options.name}.${list.children.length}`;
@@ -103,19 +103,27 @@ function rowsControl(shape, value, options, hasKeys) {
     const field = fieldFor({ key, label: `${options.label}: value`, shape }, item, { name, context: options.context, isRow: true });
     const row = { keyInput, field, isNew: item === undefined };
     const remove = button("Remove", () => {
-      rows.delete(row);
+      rows = rows.filter((other) => other !== row);
       node.hidden = true;
       addButton.focus();
     }, "quiet");
-    const node = element("div", { className: "row" }, keyInput, field.node, remove);
-    rows.add(row);
+    const moveUp = isOrdered ? button("Move up", () => {
+      const index = rows.indexOf(row);
+      if (!index) return;
+      rows[index - 1].node.before(node);
+      rows.splice(index - 1, 2, row, rows[index - 1]);
+      moveUp.focus();
+      node.dispatchEvent(new Event("input", { bubbles: true }));
+    }, "quiet move") : null;
+    const node = element("div", { className: "row" }, keyInput, field.node, moveUp, remove);
+    rows.push(Object.assign(row, { node }));
     list.append(node);
     return node;
   }
   const addButton = button("Add", () => add("", undefined).querySelector("input, select, textarea")?.focus(), "small");
   addButton.setAttribute("aria-label", `Add to ${options.label}`);
   for (const [key, item] of Object.entries(value ?? {})) add(key, item);
-  const filled = () => [...rows].filter((row) => row.field.read() !== undefined || row.keyInput?.value.trim());
+  const filled = () => rows.filter((row) => (row.field.read() ?? "") !== "" || (!row.isNew && row.field.read() !== undefined) || row.keyInput?.value.trim());
   function read() {
     const kept = filled();
     if (!kept.length) return Object.keys(value ?? {}).length ? undefined : value;
@@ -201,10 +209,16 @@ export function groupControl(fields, value, { prefix, context, inherited = {} })
     update();
   };
   const advanced = others.length ? element("details", { className: "advanced", ontoggle: openAdvanced }, element("summary", {}, "Advanced"), more) : null;
-  const node = element("div", {}, element("div", { className: "fields" }, shown.filter(isFirst).map(build)), advanced);
+  const actions = shown.filter((field) => field.is_action);
+  const menu = actions.length ? element("select", { id: newId(), name: `${prefix}action` },
+    actions.map(({ key, label }) => element("option", { value: key, selected: Object.hasOwn(original, key) }, label))) : null;
+  const firstAction = menu?.value;
+  const menuNode = menu && framed({ node: menu }, { id: menu.id, label: "Action" }).node;
+  const node = element("div", {}, element("div", { className: "fields" }, menuNode, shown.filter(isFirst).map(build)), advanced);
   const readKey = (key) => (built.has(key) ? built.get(key).read() : original[key]);
 
-  function applies({ key, shown_if: [other, ...values] = [] }) {
+  function applies({ key, is_action: isAction, shown_if: [other, ...values] = [] }) {
+    if (isAction) return key === menu.value || (menu.value === firstAction && Object.hasOwn(original, key));
     if (!other) return true;
     const selected = readKey(other);
     if (Object.hasOwn(original, key) && selected === original[other]) return true; // never drop what the file has

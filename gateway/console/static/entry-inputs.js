@@ -6,6 +6,7 @@ import { element } from "./elements.js";
 import { parseJson, parseNumber, toJson } from "./json.js";
 
 const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?$/;
+export const SEPARATOR = /,(?![^(]*\))/; // a comma, except in parentheses, as in the DICOM tag (0010,0020)
 const SECRET_BYTES_MAX = 100_000;
 let ids = 0;
 
@@ -59,6 +60,7 @@ function withSuggestions(input, choices, { refers, context }) {
 
 export function textInput(shape, value, options) {
   const input = textBox({ ...options, placeholder: options.placeholder || (shape.units ? `in ${shape.units.join(", ")}` : "") }, valueText(value));
+  if (shape.is_literal) return tracked(input, value ?? "", (text) => text);
   const parse = (text) => (input.tagName === "TEXTAREA" && text ? text : parseText(shape, text));
   return tracked(input, value, parse, withSuggestions(input, shape.choices ?? [], options));
 }
@@ -76,7 +78,7 @@ export function choiceInput({ choices }, value, { id, name, fallback, isRequired
 export function commaInput(shape, value, options) {
   const input = textBox({ ...options, placeholder: options.placeholder || (shape.length ? `${shape.length} values, separated by commas` : "") }, valueText(value));
   const parse = (text) => {
-    const items = text.split(",").map((item) => parseText(shape.items, item)).filter((item) => item !== undefined);
+    const items = text.split(SEPARATOR).map((item) => parseText(shape.items, item)).filter((item) => item !== undefined);
     if (items.length > 1) return items;
     const single = parseText(shape, text.replace(/^[\s,]+|[\s,]+$/g, ""));
     return !items.length || shape.types || shape.choices?.includes(single) ? single : items;

@@ -59,7 +59,7 @@ FEATURE: Final = Feature(
             layout="list",
             order=62,
             parent="source",
-            summary=("to", "from", "type", "map"),
+            summary=("to", "from", "type", "map", "edit"),
         ),
     ),
     commands={
