@@ -10,6 +10,7 @@ import click
 
 from gateway.cli.maps import CONFIG_OPTION, available_maps, load_named
 from gateway.core.formatting import format_count
+from gateway.terminal.hooks import collect
 from gateway.terminal.json_output import emit, is_json, json_option
 from gateway.terminal.parameters import configuration
 from gateway.terminal.text import echo, strip_control_characters
@@ -122,7 +123,12 @@ def _check_site(directory: Path, files: Iterable[Path] = ()) -> int:
         failed += len(results.failed)
         _print_results(results)
 
-    summary = run_site_cases(directory, files, report)
+    summary = run_site_cases(
+        directory,
+        files,
+        report,
+        lambda site: next(iter(collect(lambda hooks: hooks.edit_case_runners(site))), None),
+    )
     record = {"kind": "site", "name": directory, "failed": failed, "summary": str(summary)}
     emit(record, f"{directory}: {summary}")
     return failed

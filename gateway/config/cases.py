@@ -1,7 +1,9 @@
 """Test cases for a site: device data and the expected messages, or an incoming message and the expected
 writes.
 
-They are stored in `cases/*.yaml` next to the configuration. A running gateway does not read them.
+Cases for document edits are in `edit_cases.py`.
+
+All are stored in `cases/*.yaml` next to the configuration. A running gateway does not read them.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from pydantic import Field, PlainValidator
 
+from gateway.config.edit_cases import EDIT_CASE_KEYS, EditCase
 from gateway.config.faults import Collector, validate
 from gateway.config.maps import Expected, Frame, RawData, expected_value, parse_raw_data, read_sections
 from gateway.config.model import Model, Name
@@ -116,7 +119,7 @@ class CaseFile(msgspec.Struct, frozen=True):
     """A parsed file of test cases."""
 
     path: Path
-    cases: tuple[tuple[SiteCase, FilePosition], ...]
+    cases: tuple[tuple[SiteCase | EditCase, FilePosition], ...]
 
 
 def case_files(directory: Path) -> list[Path]:
@@ -133,7 +136,7 @@ def load_cases(path: Path) -> CaseFile:
     return CaseFile(path, cases)
 
 
-def _read(path: Path, errors: Collector) -> Iterable[tuple[SiteCase, FilePosition]]:
+def _read(path: Path, errors: Collector) -> Iterable[tuple[SiteCase | EditCase, FilePosition]]:
     node = read_sections(path, ("cases",), errors, what="a test case file")
     if node is None:
         return
@@ -146,7 +149,9 @@ def _read(path: Path, errors: Collector) -> Iterable[tuple[SiteCase, FilePositio
         if is_null(item):
             errors.add((item.place, "nothing", "a case (- name: …)"))
             continue
-        case, case_errors = validate(SiteCase, item, to_python(item), item.place)
+        data = to_python(item)
+        is_edit = isinstance(data, dict) and not data.keys().isdisjoint(EDIT_CASE_KEYS)
+        case, case_errors = validate(EditCase if is_edit else SiteCase, item, data, item.place)
         for error in case_errors:
             errors.add(error)
         if case is not None and not case_errors:

@@ -41,4 +41,6 @@ def check_outline_size(*, size_bytes: int = 0, fields: int = 0) -> None:
     if size_bytes > OUTLINE_BYTES_MAX:
         raise DocumentTooLargeError(f"found more than {OUTLINE_BYTES_MAX} bytes, expected at most that many")
     if fields > OUTLINE_FIELDS_MAX:
-        raise DocumentTooLargeError(f"found more than {OUTLINE_FIELDS_MAX} fields, expected at most that many")
+        raise DocumentTooLargeError(
+            f"found more than {OUTLINE_FIELDS_MAX} fields, expected at most that many"
+        )

@@ -1,5 +1,5 @@
-"""Hooks through which a feature extends the built-in commands `check`, `plan`, `watch`, `journal` and
-`service`.
+"""Hooks through which a feature extends the built-in commands `check`, `plan`, `test-maps`, `watch`,
+`journal` and `service`.
 """
 
 # ruff: noqa: ARG002 - the base class ignores the arguments that subclasses use
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from gateway.config.site import Site
     from gateway.core.errors import Problem
     from gateway.pipeline.journal.inspection import LaneView
+    from gateway.pipeline.maps.site_cases import EditCaseRunner
     from gateway.pipeline.plan.compiled import Compiled
     from gateway.pipeline.views.source import Status
     from gateway.terminal.gateway_client import GatewayClient
@@ -101,6 +102,10 @@ class CommandHooks:
 
     def plan_lines(self, compiled: Compiled) -> Iterable[str]:
         """Return lines for `gateway plan`."""
+        return ()
+
+    def edit_case_runners(self, site: Site) -> Iterable[EditCaseRunner]:
+        """Return the object with which `gateway test-maps` runs the site's cases for document edits."""
         return ()
 
     def watch_pages(self) -> Mapping[str, PageReader]:

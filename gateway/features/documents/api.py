@@ -4,7 +4,8 @@ actions.
 `GET` shows sources and destinations. `GET …/list?type=…&for=…&outcome=…&from=-1h` lists documents without
 their content. `PUT …/DESTINATION?do=hold&why=…` holds a queue; the other actions are `release`, `aside`,
 `replay`, `retry`, `delete` and `forget`. `id=…` selects a document and may be repeated. `GET …/content?id=…`
-returns one document to the users listed in `readers` in the configuration.
+returns one document to the users listed in `readers` in the configuration, and `GET …/preview?id=…` the
+fields that edits change in it.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ if TYPE_CHECKING:  # the command line imports this module
 PATH: Final = "/v1/documents"
 LIST: Final = f"{PATH}/list"
 CONTENT: Final = f"{PATH}/content"
+PREVIEW: Final = f"{PATH}/preview"
 LIST_LIMIT_MAX: Final = 10_000
 LIST_LIMIT_DEFAULT: Final = 100
 DocumentAction: TypeAlias = Literal["hold", "release", "aside", "replay", "retry", "delete", "forget"]
@@ -56,6 +58,11 @@ QueueState: TypeAlias = Literal["ok", "held", "waiting", "removed"]
 """State of a queue.
 
 `waiting`: the destination is not accepting documents. `removed`: it is no longer configured.
+"""
+PreviewOutcome: TypeAlias = Literal["edited", "unchanged", "original", "mapped", "failed"]
+"""What a destination receives.
+
+`unchanged`: its route has an edit, which changes no byte. `original`: its route has no edit.
 """
 _SINGLE_VALUED: Final = frozenset({"do", "why", "by", "for", "outcome", "from", "to", "limit"})
 _QUERY: Final = ("id", "type", "source", "label", "where", "for", "outcome", "from", "to")
@@ -112,6 +119,7 @@ class OutcomeView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     state: State
     reason: str = ""
     maps: tuple[str, ...] = ()  # maps that produce what is sent; an empty name means the unmodified document
+    is_edited: bool = False  # whether the edit of a route applies to what is sent
 
 
 class DocumentView(msgspec.Struct, frozen=True, kw_only=True):
@@ -187,6 +195,32 @@ class DocumentContent(msgspec.Struct, frozen=True, kw_only=True):
     refusals: tuple[DocumentRefusal, ...] = ()
 
 
+class FieldChange(msgspec.Struct, frozen=True, kw_only=True):
+    """A field that an edit changes. Null means that the field is absent."""
+
+    path: str
+    name: str = ""  # descriptive name if known
+    before: str | None
+    after: str | None
+
+
+class EditPreview(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of the current routes for one destination."""
+
+    destination: str
+    outcome: PreviewOutcome
+    reason: str = ""  # why the edit fails, or why the list of changes is empty
+    maps: tuple[str, ...] = ()  # maps whose output is sent
+    changes: tuple[FieldChange, ...] = ()
+    left_out: int = 0  # number of further changes
+
+
+class DocumentPreview(msgspec.Struct, frozen=True, kw_only=True):
+    """The results of the current routes for a document; empty if no route matches."""
+
+    destinations: tuple[EditPreview, ...]
+
+
 class DocumentsSource(Protocol):
     """Access to documents for the `/v1` API. Methods reject a request by raising `GatewayError`."""
 
@@ -200,6 +234,10 @@ class DocumentsSource(Protocol):
 
     async def content(self, request: ContentRequest) -> bytes:
         """Return a document's content, after auditing the access. Raises `ContentForbiddenError`."""
+        ...
+
+    async def preview_for_reader(self, request: ContentRequest) -> DocumentPreview:
+        """Return the fields that edits change in a document. Permission and audit are as for `content`."""
         ...
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
@@ -242,6 +280,10 @@ class ConsoleDocuments(Protocol):
         """
         ...
 
+    async def preview(self, request: ContentRequest, *, may_look: bool) -> DocumentPreview:
+        """Return the fields that edits change in a document. Audited like `readable`."""
+        ...
+
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
         """Execute a queue action. See `DocumentsSource.execute`."""
         ...
@@ -276,6 +318,12 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
         with _as_http_errors():
             data = await documents.content(parse_content_request(request.query, who=request.caller.name))
         return Response(200, data, "application/octet-stream")
+
+    async def preview(request: Request) -> Response:
+        documents = source(request)
+        with _as_http_errors():
+            content_request = parse_content_request(request.query, who=request.caller.name)
+            return json_response(await documents.preview_for_reader(content_request))
 
     async def change(request: Request) -> Response:
         documents, name = source(request), request.variables["destination"]
@@ -317,6 +365,13 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path="/documents/content",
             handle=content,
             summary="Get a document's content. Only for the users in `readers`.",
+        ),
+        on_socket(
+            method="GET",
+            path="/documents/preview",
+            handle=preview,
+            summary="Get the fields that edits change in a document. Only for the users in `readers`.",
+            gives=DocumentPreview,
         ),
         on_socket(
             method="PUT",

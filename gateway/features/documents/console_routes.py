@@ -26,6 +26,7 @@ from gateway.features.documents.api import (
     DocumentAction,
     DocumentContent,
     DocumentPage,
+    DocumentPreview,
     DocumentRequest,
     DocumentsDone,
     DocumentsView,
@@ -198,6 +199,15 @@ class DocumentResource:
                 summary="Download the original document, byte for byte. The access is audited.",
                 query=PartOfFile,
             ),
+            Route(
+                method="GET",
+                path=f"{document}/preview",
+                role=Role.VIEWER,
+                reads_documents=True,
+                handle=self._preview,
+                summary="Get the fields that the current edits change in a document. The access is audited.",
+                gives=DocumentPreview,
+            ),
             *self._history.routes(),
         )
 
@@ -276,6 +286,10 @@ class DocumentResource:
 
     async def _content(self, request: Request) -> Response:
         pending = self._service().readable(_content_request(request), may_look=request.caller.reads_documents)
+        return _uncached_response(await _with_http_errors(pending))
+
+    async def _preview(self, request: Request) -> Response:
+        pending = self._service().preview(_content_request(request), may_look=request.caller.reads_documents)
         return _uncached_response(await _with_http_errors(pending))
 
     async def _original(self, request: Request) -> Response:

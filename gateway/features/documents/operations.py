@@ -130,7 +130,8 @@ class DocumentOperations:
         Before the first chunk is returned, the integrity of the whole document is verified.
         """
 
-        def read(document: Document, spool: Spool) -> tuple[bytes, int]:
+        def read(stored: StoredDocument, spool: Spool) -> tuple[bytes, int]:
+            document = stored.document
             if not 0 <= offset <= document.size_bytes:
                 raise ValueError(f"from: found {offset}, expected at most {document.size_bytes}")
             if offset == 0:
@@ -138,7 +139,7 @@ class DocumentOperations:
                     pass
             return spool.part(document, offset, PART_BYTES), document.size_bytes
 
-        return await self._read(await self.get(id_), read)
+        return await self.with_stored(id_, read)
 
     async def with_content(self, entry: DocumentMatch, work: Callable[[Document, Load], T]) -> T:
         """Run `work(document, load)` in a worker thread.
@@ -146,17 +147,21 @@ class DocumentOperations:
         `load(n)` returns about n bytes, or all of them if n is 0.
         """
         return await self._read(
-            entry, lambda document, spool: work(document, lambda most: spool.read(document, most))
+            entry, lambda stored, spool: work(stored.document, lambda most: spool.read(stored.document, most))
         )
 
-    async def _read(self, entry: DocumentMatch, work: Callable[[Document, Spool], T]) -> T:
+    async def with_stored(self, id_: Position, work: Callable[[StoredDocument, Spool], T]) -> T:
+        """Run `work` with a document's record and the spool, in a worker thread."""
+        return await self._read(await self.get(id_), work)
+
+    async def _read(self, entry: DocumentMatch, work: Callable[[StoredDocument, Spool], T]) -> T:
         store, _ = self._service.require_open()
 
         def read() -> T:
             stored = next(self._service.documents(after=_before(entry.position)), None)
             if stored is None or stored.position != entry.position:
                 raise DocumentNotFoundError(f"document {id_text(entry.id)} no longer exists")
-            return work(stored.document, store.spool)
+            return work(stored, store.spool)
 
         return await self._service.finder.run(read)
 

@@ -10,7 +10,9 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.document_models import DocumentsSpec
 from gateway.core.document import DOCUMENT_BYTES_MAX, Document, DocumentKind, HeadedKind
+from gateway.core.document_editing import Content
 from gateway.core.document_envelope import ENVELOPE_PATHS, envelope_of
 from gateway.core.document_paths import compile_field_path
 from gateway.core.errors import GatewayError, StorageError
@@ -21,19 +23,21 @@ from gateway.features.documents.api import (
     DocumentContent,
     DocumentList,
     DocumentPage,
+    DocumentPreview,
     DocumentRefusal,
     DocumentRequest,
     DocumentsDone,
     DocumentsView,
 )
 from gateway.features.documents.fields import FieldReader
-from gateway.features.documents.operations import DocumentOperations, Load
+from gateway.features.documents.operations import DocumentOperationError, DocumentOperations, Load
 from gateway.features.documents.operator_audit import DocumentAudit
 from gateway.features.documents.readable import Readable, readable
 from gateway.features.documents.records import StoredDocument, id_text
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.search import DocumentQuery
+from gateway.features.documents.spool import Spool
 from gateway.features.documents.translation import Translation
 from gateway.features.documents.views import document_view, list_view
 
@@ -60,13 +64,15 @@ class DocumentRequests:
         view: Callable[[], DocumentsView],
         readers: Callable[[], Collection[str]],
         refusals: Callable[[str], Iterable[DocumentRefusal]],
+        section: Callable[[], DocumentsSpec | None],
     ) -> None:
         """`types` has the parser of each document type; `in_use` returns the types that current sources have.
 
         `places(source, type)` returns the field paths that the current routes read. `readers` returns the
         users who may read content. `refusals(id)` returns the destinations' rejection responses for a
-        document; it blocks.
+        document; it blocks. `section` returns the active configuration.
         """
+        self._section: Final = section
         self._refusals: Final = refusals
         self._readers_now: Final = readers
         self._translations: Final = translations
@@ -155,12 +161,44 @@ class DocumentRequests:
 
     async def content(self, request: ContentRequest) -> bytes:
         """Return a document's content; see `DocumentsSource.content`. A denied request is audited too."""
+        await self._authorise_reader(request)
+        return await self._audited_content(request)
+
+    async def preview_for_reader(self, request: ContentRequest) -> DocumentPreview:
+        """Return the fields that edits change in a document. See `DocumentsSource.preview_for_reader`."""
+        await self._authorise_reader(request)
+        return await self.preview(request, may_look=True)
+
+    async def preview(self, request: ContentRequest, *, may_look: bool) -> DocumentPreview:
+        """Return the fields that edits change in a document. See `ConsoleDocuments.preview`."""
+        await self._authorise(request, may_look=may_look)
+        section = self._section()
+        if section is None:
+            raise StorageError("the documents service is not available")
+
+        def compare(stored: StoredDocument, spool: Spool) -> DocumentPreview:
+            from gateway.features.documents.preview.outputs import Previewer  # most gateways never need it
+
+            document, previewer = stored.document, Previewer(section, self._types)
+            content = Content(document.size_bytes, functools.partial(spool.chunks, document), document.data)
+            try:
+                outputs = previewer.outputs(
+                    document.type, content, source=stored.source, fields=envelope_of(stored.fields)
+                )
+            except ValueError as error:
+                raise DocumentOperationError(f"document {id_text(stored.id)}: {error}") from None
+            return DocumentPreview(destinations=previewer.describe(document.type, content, outputs))
+
+        preview = await self._operations.with_stored(request.id, compare)
+        await self._audit.write_access(request, "done")
+        return preview
+
+    async def _authorise_reader(self, request: ContentRequest) -> None:
         if request.reader not in self._readers_now():
             setting = "`documents: readers` in the configuration"
             reason = f"{request.reader} is not allowed to read documents, expected a user listed in {setting}"
             await self._audit.write_access(request, "failed", reason=reason)
             raise ContentForbiddenError(reason)
-        return await self._audited_content(request)
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
         """Audit and execute a queue action. See `DocumentsSource.execute`."""

@@ -121,6 +121,7 @@ class Documents(Service[DocumentsSpec]):
             translations=self._translations,
             places=self._field_paths_of,
             view=self.status,
+            section=lambda: self._spec,
             readers=lambda: () if self._spec is None else self._spec.readers,
             refusals=lambda id_: [
                 rejection

@@ -16,7 +16,8 @@ from gateway.features.documents.api import (
 )
 from gateway.features.documents.records import id_text
 from gateway.features.documents.router import QueueStatus
-from gateway.features.documents.search import DocumentMatch
+from gateway.features.documents.search import DocumentMatch, Outcome
+from gateway.features.documents.translation import EDITED
 
 STALLED_AFTER_S: Final = 60.0  # a queue is reported only after it has stalled for this long
 
@@ -92,8 +93,12 @@ def document_view(match: DocumentMatch) -> DocumentView:
         type=match.type,
         label=match.label,
         size_bytes=match.size_bytes,
-        outcomes={
-            name: OutcomeView(state=outcome.state, reason=outcome.reason, maps=outcome.maps)
-            for name, outcome in match.outcomes.items()
-        },
+        outcomes={name: _outcome_view(outcome) for name, outcome in match.outcomes.items()},
+    )
+
+
+def _outcome_view(outcome: Outcome) -> OutcomeView:
+    maps = tuple(name for name in outcome.maps if name != EDITED)
+    return OutcomeView(
+        state=outcome.state, reason=outcome.reason, maps=maps, is_edited=EDITED in outcome.maps
     )

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from gateway.config.cases import CaseMessage, SiteCase, case_files, load_cases
+from gateway.config.edit_cases import EditCase
 from gateway.config.files import MAIN_FILE
 from gateway.config.load import load
 from gateway.config.maps import format_frames
-from gateway.config.site import BridgeRule, CommandRule, PublishRule
+from gateway.config.site import BridgeRule, CommandRule, PublishRule, Site
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
 from gateway.pipeline.maps.difference import (
@@ -34,7 +35,24 @@ from gateway.pipeline.translate.payload import OBJECT_FORMATS, Format
 _RULES_NAMED_MAX: Final = 3
 
 
-def run_site_cases(directory: Path, files: Iterable[Path], on_results: Callable[[CaseResults], None]) -> str:
+class EditCaseRunner(Protocol):
+    """Runs the cases of document edits. The feature that routes documents implements it."""
+
+    def run(self, case: EditCase, folder: Path) -> Sequence[Difference]:
+        """Run a case whose file is in `folder`, and return how the result differs from the expected one."""
+        ...
+
+    def coverage(self) -> str:
+        """Describe which edits the cases have used so far. Empty if the site has no edit."""
+        ...
+
+
+def run_site_cases(
+    directory: Path,
+    files: Iterable[Path],
+    on_results: Callable[[CaseResults], None],
+    edit_runner: Callable[[Site], EditCaseRunner | None],
+) -> str:
     """Run the cases in `files`, or all of the site in `directory`. Return which rules they cover.
 
     `on_results` is called after each file. Raises `ConfigError` for errors in the configuration or the cases.
@@ -43,16 +61,26 @@ def run_site_cases(directory: Path, files: Iterable[Path], on_results: Callable[
     if not paths:
         raise ConfigError(f"{directory}: found no test cases, expected them in {directory / 'cases'}/*.yaml")
     dry_run = DryRun(compile_site(load(directory / MAIN_FILE, kinds())))
+    edits = edit_runner(dry_run.compiled.site)
     covered: set[int] = set()
+
+    def run(case: SiteCase | EditCase, folder: Path) -> Iterable[Difference]:
+        if isinstance(case, SiteCase):
+            return _run(dry_run, case, covered)
+        if edits is None:
+            return [Difference(case.to, "a document", "no `documents` in the configuration")]
+        return edits.run(case, folder)
+
     for path in paths:
         cases = load_cases(path).cases
         failed = [
             FailedCase(case.name, position, differences)
             for case, position in cases
-            if (differences := tuple(_run(dry_run, case, covered)))
+            if (differences := tuple(run(case, path.parent)))
         ]
         on_results(CaseResults(str(path), len(cases), tuple(failed)))
-    return _coverage(dry_run.compiled, covered)
+    summaries = _coverage(dry_run.compiled, covered), "" if edits is None else edits.coverage()
+    return "; ".join(filter(None, summaries)) or "all 0 rules covered"
 
 
 def _run(dry_run: DryRun, case: SiteCase, covered: set[int]) -> Iterator[Difference]:
@@ -155,7 +183,7 @@ def _coverage(compiled: Compiled, covered: set[int]) -> str:
     ]
     missing = [name for name, rule in rules if id(rule) not in covered]
     if not missing:
-        return f"all {len(rules)} rules covered"
+        return f"all {len(rules)} rules covered" if rules else ""
     more = " …" if len(missing) > _RULES_NAMED_MAX else ""
     named = ", ".join(missing[:_RULES_NAMED_MAX])
     return f"{len(rules) - len(missing)} of {len(rules)} rules covered; not covered: {named}{more}"

@@ -51,7 +51,7 @@ async def documents(
     requests = DocumentRequests(
         service, audit=audit, types=types, in_use=lambda: types,
         translations=DocumentTranslations({}), places=lambda _source, _type: frozenset(),
-        view=DocumentsView, readers=lambda: ("anna",),
+        view=DocumentsView, readers=lambda: ("anna",), section=lambda: None,
         refusals=lambda id_: [DocumentRefusal(destination="emr", text=f"{id_}: Jane Doe is not there")],
     )  # fmt: skip
     yield service, requests

@@ -1,4 +1,4 @@
-"""The documents feature's additions to `gateway check` and `gateway journal stat`."""
+"""The documents feature's additions to `gateway check`, `gateway test-maps` and `gateway journal stat`."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from gateway.terminal.hooks import CommandHooks, JournalPart
 if TYPE_CHECKING:
     from gateway.config.site import Site
     from gateway.core.errors import Problem
+    from gateway.pipeline.maps.site_cases import EditCaseRunner
+    from gateway.pipeline.plan.compiled import Compiled
 
 
 class Hooks(CommandHooks):
@@ -34,6 +36,22 @@ class Hooks(CommandHooks):
             if documents := site.section(DocumentsSpec):
                 yield len(documents.sources), "document source"
                 yield len(documents.destinations), "document destination"
+
+    def plan_lines(self, compiled: Compiled) -> Iterator[str]:
+        """Yield a line for each route with an edit."""
+        if "documents" in compiled.site.sections:
+            from gateway.features.documents.plan import edit_lines
+
+            yield from edit_lines(compiled.site)
+
+    def edit_case_runners(self, site: Site) -> Iterator[EditCaseRunner]:
+        """Yield the runner of the cases for edits."""
+        if "documents" in site.sections:
+            from gateway.config.document_models import DocumentsSpec
+            from gateway.features.documents.preview.cases import EditCases
+
+            if documents := site.section(DocumentsSpec):
+                yield EditCases(documents)
 
     def journal_parts(self, journal: Path) -> Iterator[JournalPart]:
         """Yield the lane of the documents, if the journal has one."""

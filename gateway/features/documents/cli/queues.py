@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -14,6 +15,8 @@ import msgspec
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import duration, format_count, size
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
+from gateway.terminal.json_output import json_option
+from gateway.terminal.parameters import config_option, configuration
 from gateway.terminal.text import echo, table, write_out
 
 if TYPE_CHECKING:
@@ -32,6 +35,7 @@ _TO: Final = click.argument("destination", metavar="DESTINATION")
 _IDS: Final = click.argument("ids", metavar="[ID]...", nargs=-1)
 T = TypeVar("T", bound=msgspec.Struct)
 
+_PREVIEW_TIMEOUT_S: Final = 300.0  # a large image is read several times
 _MISSING: Final = (
     "documents are not available on this gateway: check `documents` in its configuration, and its log"
 )
@@ -66,8 +70,8 @@ def _filter_options(command: Command) -> Command:
 def documents() -> None:
     """Show documents; hold, release or resend queues.
 
-    These commands act on a running gateway. Only `show` prints the content of documents. In TEXT, `*` matches
-    any text and a leading `!` excludes.
+    These commands act on a running gateway. Only `show` and `preview` print the content of documents. In
+    TEXT, `*` matches any text and a leading `!` excludes.
     """
 
 
@@ -123,6 +127,65 @@ def show(id_: str, why: str, by: str, directory: Path | None) -> None:
         echo(as_text(data))
     else:
         sys.stdout.buffer.write(data)
+
+
+@documents.command(short_help="Show what the edits of routes change in a document.")
+@click.argument("document", metavar="FILE|ID")
+@click.option("--for", "destination", metavar="DESTINATION", help="Only for this destination.")
+@config_option
+@click.option("--source", metavar="NAME", help="The source that receives FILE, if several could.")
+@click.option("--sender-address", metavar="ADDRESS", help="The address that FILE is sent from.")
+@click.option("--calling-ae", metavar="TITLE", help="The calling AE title that FILE is sent with.")
+@click.option("--called-ae", metavar="TITLE", help="The called AE title that FILE is sent to.")
+@click.option(
+    "--output",
+    type=click.Path(path_type=Path, dir_okay=False),
+    metavar="NEW_FILE",
+    help="Save the edited FILE. Needs --for.",
+)
+@_operator_options
+@json_option
+def preview(
+    document: str, destination: str | None, why: str, by: str, directory: Path | None, **options: Any
+) -> None:
+    """Show what the edits of routes change in a document: - is before, + is after. Nothing is sent.
+
+    A FILE is edited by the configuration in --config, and needs no running gateway.
+
+    The stored document with an ID is edited by the current routes of the running gateway. Only the users in
+    `documents: readers` in the configuration may do this. Each access is audited.
+
+    The exit code is 1 if an edit cannot be applied, or if no route matches.
+    """
+    from gateway.features.documents.api import PREVIEW, DocumentPreview
+    from gateway.features.documents.cli.preview import preview_file, print_previews
+
+    given = {name: value for name, value in options.items() if value is not None}
+    if re.fullmatch(r"\d+/\d+", document) and not Path(document).exists():
+        if given:
+            option = f"--{next(iter(given)).replace('_', '-')}"
+            raise click.UsageError(
+                f"found {option} with an ID, expected a FILE: save it with `gateway documents show ID > FILE`"
+            )
+        fields = {"id": document, "by": by, "why": why}
+        body = _request("GET", PREVIEW, directory, fields, timeout_s=_PREVIEW_TIMEOUT_S)
+        previews = msgspec.json.decode(body, type=DocumentPreview).destinations
+        raise SystemExit(0 if print_previews(document, previews, destination) else 1)
+    config, source, output = (given.pop(name, None) for name in ("config", "source", "output"))
+    if output is not None and destination is None:
+        raise click.UsageError(
+            "found --output without --for, expected the destination whose document to save"
+        )
+    envelope = {f"${name}": text for name, text in given.items()}
+    is_ok = preview_file(
+        Path(document),
+        configuration(config),
+        source=source,
+        destination=destination,
+        envelope=envelope,
+        output=output,
+    )
+    raise SystemExit(0 if is_ok else 1)
 
 
 @documents.command(short_help="Show the audit log of documents.")
@@ -307,8 +370,9 @@ def list_lines(state: Path | None, query: Mapping[str, Any], *, as_json: bool) -
 
 
 def _maps(outcome: OutcomeView) -> str:
-    """Return a suffix that names the maps used, such as ` by oru-r01-to-observation`."""
-    return f" by {', '.join(name or 'no map' for name in outcome.maps)}" if outcome.maps else ""
+    """Return a suffix for an edit and the maps used, such as ` by oru-r01-to-observation`."""
+    maps = f" by {', '.join(name or 'no map' for name in outcome.maps)}" if outcome.maps else ""
+    return f" with edit{maps}" if outcome.is_edited else maps
 
 
 def _document(document: DocumentView) -> tuple[str, ...]:
@@ -358,8 +422,10 @@ def _call(
     return msgspec.json.decode(_request(method, target, state, fields), type=response_type)
 
 
-def _request(method: str, target: str, state: Path | None, fields: Mapping[str, Any]) -> bytes:
+def _request(
+    method: str, target: str, state: Path | None, fields: Mapping[str, Any], *, timeout_s: float | None = None
+) -> bytes:
     from gateway.terminal.control_client import call
 
     parameters = {name: value for name, value in fields.items() if value not in {None, "", ()}}
-    return call(method, target, state, parameters, missing=_MISSING)
+    return call(method, target, state, parameters, missing=_MISSING, timeout_s=timeout_s)

@@ -1,10 +1,9 @@
-// The document page: shows the content to users with permission, and clears it when they leave the page.
+// The document page: shows the content or the edits to users with permission, and clears them when they leave the page.
 
 import "./forms.js";
 import { api } from "./console.js";
-import { element } from "./elements.js";
+import { element, richText } from "./elements.js";
 
-const showButton = document.getElementById("look");
 const output = document.getElementById("shown");
 const errorNotice = document.getElementById("fault");
 const { document: id } = document.getElementById("inside").dataset;
@@ -28,16 +27,56 @@ function parts(content) {
   return [...(content.refusals ?? []).flatMap(rejection), ...nodes];
 }
 
-showButton?.addEventListener("click", async () => {
-  showButton.disabled = true;
-  try {
-    output.replaceChildren(...parts(await api("GET", `documents/${id}/content`)));
-    errorNotice.hidden = true;
-  } catch (error) {
-    errorNotice.textContent = error.message;
-    errorNotice.hidden = false;
-  }
-  showButton.disabled = false;
-});
+const SUMMARIES = {
+  unchanged: "The edit changes nothing in this document.",
+  original: "Its route has no edit: it receives the original.",
+};
 
+function value(text, tag, label) {
+  const node = text ? element(tag, {}, text) : element("i", { className: "soft" }, text === null ? "absent" : "empty");
+  return element("td", { "data-label": label }, node);
+}
+
+const change = ({ path, name, before, after }) => element("tr", {},
+  element("th", { scope: "row" }, path, name ? element("small", {}, name) : null), value(before, "del", "before"), value(after, "ins", "after"));
+
+function edits({ destination, outcome, reason, maps, changes, left_out: leftOut }) {
+  const nodes = [element("h3", {}, `To ${destination}`)];
+  if (outcome === "failed") return [...nodes, element("p", { className: "notice bad" }, richText(`The document would be dead-lettered: ${reason}`))];
+  if (SUMMARIES[outcome]) nodes.push(element("p", { className: "hint" }, SUMMARIES[outcome]));
+  if (reason) nodes.push(element("p", { className: "notice uncertain" }, `The edit applies, but ${reason}`));
+  if (changes.length) {
+    const head = element("tr", {}, ["Field", "Before", "After"].map((title) => element("th", { scope: "col" }, title)));
+    nodes.push(element("table", { className: "plain changes" }, element("thead", {}, head), element("tbody", {}, changes.map(change))));
+  }
+  if (leftOut) nodes.push(element("p", { className: "hint" }, `Further changed fields that are not shown: ${leftOut}.`));
+  if (maps.length) nodes.push(element("p", { className: "hint" }, `It receives the output of ${maps.join(", ")}.`));
+  return nodes;
+}
+
+function preview({ destinations }) {
+  if (!destinations.length) return [element("p", { className: "empty" }, "No current route matches this document.")];
+  return [element("p", { className: "hint" }, "This is what the current routes would send. An earlier delivery may have used other edits."),
+    ...destinations.flatMap(edits)];
+}
+
+const buttons = [...document.querySelectorAll("#look, #preview")];
+
+function showOnClick(buttonId, resource, render) {
+  document.getElementById(buttonId)?.addEventListener("click", async ({ currentTarget }) => {
+    for (const button of buttons) button.disabled = true;
+    try {
+      output.replaceChildren(...render(await api("GET", `documents/${id}/${resource}`)));
+      errorNotice.hidden = true;
+    } catch (error) {
+      errorNotice.textContent = error.message;
+      errorNotice.hidden = false;
+    }
+    for (const button of buttons) button.disabled = false;
+    currentTarget.focus();
+  });
+}
+
+showOnClick("look", "content", parts);
+showOnClick("preview", "preview", preview);
 addEventListener("pagehide", () => output?.replaceChildren());

@@ -20,8 +20,8 @@ function size(bytes) {
 }
 
 function row(entry) {
-  const outcomes = Object.entries(entry.outcomes).map(([name, { state, reason }]) => element("span", { className: state },
-    `${name}: ${outcomeLabels[state]}`, reason ? element("small", {}, reason) : null));
+  const outcomes = Object.entries(entry.outcomes).map(([name, { state, reason, is_edited: isEdited }]) => element("span", { className: state },
+    `${name}: ${outcomeLabels[state]}${isEdited ? " with edit" : ""}`, reason ? element("small", {}, reason) : null));
   return element("tr", {},
     element("td", {}, timeText(Date.parse(entry.received))),
     element("th", { scope: "row" }, element("a", { href: new URL(`documents/${entry.id}`, base).href }, entry.label || entry.type),
