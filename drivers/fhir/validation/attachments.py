@@ -33,6 +33,6 @@ def check_attachment(value: Mapping[str, Any], path: ElementPath, examination: E
         examination.report((path, "size"), format_value(size), expected, rule="definition of Attachment.size")
     if stated is not None and stated != (actual := hashlib.sha1(content, usedforsecurity=False).digest()):
         expected = f"{base64.b64encode(actual).decode()}, the SHA-1 hash of data in base64"
-        is_warning = _HEXADECIMAL.fullmatch(digest) is not None  # an official example has this form
+        is_warning = _HEXADECIMAL.fullmatch(value["hash"]) is not None  # an official example has this form
         rule = "definition of Attachment.hash"
         examination.report((path, "hash"), format_value(digest), expected, rule=rule, is_warning=is_warning)

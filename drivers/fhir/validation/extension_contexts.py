@@ -16,6 +16,7 @@ from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
 from drivers.fhir.fhirpath.expressions import Invariant, compile_invariant, compile_query
 from drivers.fhir.fhirpath.model import TypedValue, get_type_registry
+from drivers.fhir.validation.canonical_resources import is_canonical_type
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.invariants import get_context
 from drivers.fhir.validation.locations import ElementPath, path_steps, value_at
@@ -167,11 +168,6 @@ class Contexts:
             names.add(base.type)
             base = definitions.type(base.base) if base.base else None
         return names
-
-
-def is_canonical_type(structure: Structure) -> bool:
-    """Return whether resources of this type are published definitions, such as ValueSet or Questionnaire."""
-    return structure.root.children.keys() >= {"status", "publisher", "date"}
 
 
 def _element_names(path: ElementPath, scope: Scope) -> tuple[str, ...]:

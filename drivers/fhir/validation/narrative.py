@@ -10,8 +10,8 @@ from urllib.parse import unquote
 from drivers.fhir.definitions.reduction import NARRATIVE_LANGUAGES, NARRATIVE_SOURCES
 from drivers.fhir.definitions.structure import Element
 from drivers.fhir.fhirpath.narrative import Xhtml
+from drivers.fhir.validation.canonical_resources import is_in_definition
 from drivers.fhir.validation.examination import Examination, format_value
-from drivers.fhir.validation.extension_contexts import is_canonical_type
 from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.objects import Check
 from drivers.fhir.validation.rules import rule_name
@@ -34,7 +34,7 @@ def check_narrative(value: Any, path: ElementPath, examination: Examination) -> 
     if xhtml.misplaced:
         examination.report(path, xhtml.misplaced, "elements nested as HTML 4.0 allows", rule="txt-1")
     if not xhtml.has_content:
-        is_warning = _is_in_definition(examination)  # R4 publishes definitions with an empty narrative
+        is_warning = is_in_definition(examination)  # R4 publishes definitions with an empty narrative
         examination.report(path, "no text", "some human-readable text", rule="txt-2", is_warning=is_warning)
     for name, url in dict.fromkeys(xhtml.links):
         if url.startswith("#") and url != "#" and not _is_anchor(url[1:], examination.scope):
@@ -48,11 +48,6 @@ def check_narrative(value: Any, path: ElementPath, examination: Examination) -> 
         found = f"the language {format_value(', '.join(stated))}" if any(stated) else "no language"
         expected = f"lang and xml:lang with the language of the resource, {format_value(language)}"
         examination.report(path, found, expected, rule="definition of Resource.language", is_warning=True)
-
-
-def _is_in_definition(examination: Examination) -> bool:
-    structure = examination.validator.definitions.type(str(examination.scope.container.get("resourceType")))
-    return structure is not None and is_canonical_type(structure)
 
 
 def _has_language(stated: Sequence[str], language: str) -> bool:

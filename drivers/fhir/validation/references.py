@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from drivers.fhir.definitions.structure import Element, ElementType
 from drivers.fhir.resource_types import RESOURCE_TYPES
+from drivers.fhir.validation.canonical_resources import is_in_definition
 from drivers.fhir.validation.conformance import check_conforms
 from drivers.fhir.validation.examination import Examination, format_value
 from drivers.fhir.validation.locations import ElementPath
@@ -188,8 +189,7 @@ def local_canonical_check(definitions: Definitions, element: Element, type_: Ele
             return
         target = examination.scope.resolve(value.partition("|")[0])
         if target is None:
-            # an official example does this in a resource that was itself moved into a container
-            is_warning = examination.scope.container is not examination.scope.resource
+            is_warning = is_in_definition(examination)  # R4 publishes a PlanDefinition that does this
             expected = "the id of a contained resource"
             examination.report(path, format_value(value), expected, rule=CONTAINED, is_warning=is_warning)
         elif types and target.get("resourceType") not in types:

@@ -64,7 +64,7 @@ class Entries:
             if entry is None or not entry["base"]:
                 return ()
             address = entry["base"] + address
-        return self._by_url.get((address, version)) or self._by_url.get((address, None), ())
+        return self._by_url.get((address, version)) or self._by_url.get((address, None)) or ()
 
     def find(self, reference: str, url: str) -> Mapping[str, Any] | None:
         """Return the first result of `matches`, or None."""
