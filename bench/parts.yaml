@@ -89,6 +89,13 @@ DICOM:
       sources: {ct: {driver: dicom, listen: "127.0.0.1:11112", title: GATEWAY, callers: {CT1: [127.0.0.1]}}}
       destinations: {pacs: {driver: dicom, host: "127.0.0.1:11113", title: PACS}}
       routes: [{from: ct, to: pacs}]
+DICOMweb:
+  beside: no device
+  adds:
+    documents:
+      sources: {web: {driver: dicomweb, listen: "127.0.0.1:18042"}}
+      destinations: {pacs: {driver: dicomweb, url: "http://127.0.0.1:18043/dicom-web"}}
+      routes: [{from: web, to: pacs}]
 
 # More uplinks, and servers without a client
 Sparkplug:

@@ -90,8 +90,8 @@ class DicomWebSource(SourceModel):
     )
     public_url: Url | None = Field(
         None,
-        description="The base URL that responses refer to, if clients connect through a proxy. Default: the "
-        "request's Host and `path`.",
+        description="The base URL that responses refer to, if clients connect through a proxy or a forwarded "
+        "port. Default: the request's Host and `path`.",
     )
     origins: list[Origin] = Field(
         default_factory=list,

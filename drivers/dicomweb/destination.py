@@ -134,8 +134,10 @@ class StowDestination:
             raise LinkError(f"{scratch.folder}: {error.strerror}") from error
 
     async def _connect(self) -> WebClient:
-        client = self._client or await self._thread.run(partial(create_client, self._model, SystemClock()))
-        self._client = client
+        client = self._client
+        if client is None:
+            client = await self._thread.run(lambda: create_client(self._model, SystemClock()))
+            self._client = client
         try:
             await client.connect()
         except LinkError:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from collections.abc import Mapping as MappingOf
 from functools import cache
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, get_args, get_origin
 
 from gateway.config.credentials import credential_name, credential_path, missing_credential_hint
 from gateway.config.faults import Collector, ErrorEntry, locate, validate
@@ -292,12 +292,20 @@ def _is_unusable(node: Node, kinds: Kinds, errors: Collector) -> bool:
 def resolve_file_paths(model: ModelT, node: Node, position: FilePosition, errors: Collector) -> ModelT:
     """Return the model with absolute file paths.
 
-    Each path is resolved relative to the file that contains it. Of nested models, only `proxy` is included.
+    Each path is resolved relative to the file that contains it. Of nested models, only `proxy` and the
+    entries of mappings, such as `clients`, are included.
     """
     update: dict[str, object] = {}
     proxy = vars(model).get("proxy")
     if isinstance(proxy, HttpProxy) and isinstance(node, Mapping) and "proxy" in node.items:
         update["proxy"] = resolve_file_paths(proxy, node.items["proxy"], node.places["proxy"], errors)
+    for name, key in _mappings_with_files(type(model)):
+        written = node.items.get(key) if isinstance(node, Mapping) else None
+        if isinstance(written, Mapping):
+            update[name] = {
+                entry: resolve_file_paths(value, written.items.get(entry, written), written.place, errors)
+                for entry, value in getattr(model, name).items()
+            }
     for name, key, reference in _file_fields(type(model)):
         value = getattr(model, name)
         if value is None:
@@ -332,6 +340,19 @@ def _file_fields(model: type[Model]) -> tuple[tuple[str, str, FileRef], ...]:
         (name, field.alias or name, reference)
         for name, field in model.model_fields.items()
         if (reference := file_reference(field)) is not None
+    )
+
+
+@cache
+def _mappings_with_files(model: type[Model]) -> tuple[tuple[str, str], ...]:
+    """Return the name and key of each field that maps names to models with file paths."""
+    return tuple(
+        (name, field.alias or name)
+        for name, field in model.model_fields.items()
+        if get_origin(field.annotation) is dict
+        and isinstance(entry := get_args(field.annotation)[1], type)
+        and issubclass(entry, Model)
+        and has_file_fields(entry)
     )
 
 

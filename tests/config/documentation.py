@@ -12,6 +12,7 @@ from drivers.bacnet.models import BacnetDevice, BacnetLink, BacnetTag, BacnetWri
 from drivers.can.models import CanDevice, CanLink, CanTag, CanWrite
 from drivers.can.signals.keys import MessageKeys
 from drivers.dicom.config import DicomDestination, DicomSource, FetchKeys, WorklistKeys
+from drivers.dicomweb.config import DicomWebClient, DicomWebDestination, DicomWebSource
 from drivers.dnp3.config import Dnp3Device, Freeze, Read
 from drivers.dnp3.exposed import Dnp3Exposed, Dnp3Exposure
 from drivers.dnp3.link import Dnp3Link, Poll
@@ -140,6 +141,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "drivers" / "fhir" / "README.md": (FhirSource, FhirDestination),
     ROOT / "drivers" / "folder" / "README.md": (FolderSource, FolderDestination),
     ROOT / "drivers" / "dicom" / "README.md": (DicomSource, DicomDestination, FetchKeys, WorklistKeys),
+    ROOT / "drivers" / "dicomweb" / "README.md": (DicomWebSource, DicomWebClient, DicomWebDestination),
     ROOT / "drivers" / "hl7" / "README.md": (Hl7Source, Hl7Destination),
     ROOT / "drivers" / "iec104" / "README.md": (
         ProtocolParameters, AsduSizes, Iec104Link, Iec104Device, Interrogation, Counters, ClockSync,

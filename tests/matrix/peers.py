@@ -20,6 +20,10 @@ POISON: Final = "poisoned"  # the id of the well-formed document whose processin
 END: Final = b"\x1c\r"
 READ_REQUEST: Final = struct.pack(">HHHBBHH", 1, 0, 6, 1, 4, 0, 1)  # input register 0 of unit 1
 HTTP_REQUEST: Final = b"GET /livez HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"
+STOW_REQUEST: Final = (
+    b"POST /dicom-web/studies HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/dicom\r\n"
+    b"Content-Length: %d\r\n\r\n"
+)
 _DISCONNECT_ERRORS: Final = (OSError, EOFError, asyncio.LimitOverrunError)
 
 

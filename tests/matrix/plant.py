@@ -50,6 +50,7 @@ _REQUESTS: Final = {
     "source/ct": b"\x01\0\0\0\0\x44\0\x01\0\0"
     + b"GATEWAY".ljust(16)
     + b"CT".ljust(16),  # half an A-ASSOCIATE-RQ
+    "source/stow": peers.STOW_REQUEST % 1,
     "service/http": peers.HTTP_REQUEST,
 }
 

@@ -10,7 +10,8 @@ from tests.matrix.links import LinkPlant
 from tests.matrix.plant import Plant
 from tests.matrix.recipients import RecipientPlant
 from tests.matrix.records import RecordPlant
-from tests.matrix.rows import BATCHING, DOCUMENTS, IMAGES, LINKS, RECIPIENTS, RECORDS
+from tests.matrix.rows import BATCHING, DOCUMENTS, IMAGES, LINKS, RECIPIENTS, RECORDS, WEB_IMAGES
+from tests.matrix.web_images import WebImagePlant
 
 
 def plant_of(component: str, folder: Path) -> Plant:
@@ -21,6 +22,8 @@ def plant_of(component: str, folder: Path) -> Plant:
         from tests.matrix.images import ImagePlant  # it imports pynetdicom
 
         return ImagePlant(folder)
+    if component in WEB_IMAGES:
+        return WebImagePlant(folder)
     if component in RECIPIENTS:
         return RecipientPlant(folder)
     if component in BATCHING:

@@ -158,6 +158,17 @@ IMAGES: Final[Mapping[str, Row]] = {
 }
 """The same gateway with a DICOM source that answers queries: `images.py`."""
 
+WEB_IMAGES: Final[Mapping[str, Row]] = {
+    "source/stow": row(
+        refuse=Named(10, stops=("destination/stow-archive",)),
+        crash=Named(10, stops=("destination/stow-archive",)),
+        raises=Contained(),
+        others=Contained(),
+    ),
+    "destination/stow-archive": PLANT["destination/records"],
+}
+"""The same gateway with a DICOMweb source and destination: `web_images.py`."""
+
 BATCHING: Final[Mapping[str, Row]] = {
     "uplink/mes": row(crash=CRASHES, others=Named(45)),
 }
@@ -225,6 +236,7 @@ VIRTUAL: Final[Mapping[str, Row]] = {
     **LINKS,
     **RECIPIENTS,
     **DOCUMENTS,
+    **WEB_IMAGES,
     **IMAGES,
     **BATCHING,
     **RECORDS,

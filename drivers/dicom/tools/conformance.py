@@ -30,6 +30,16 @@ from drivers.dicom.wire.character_sets import CHARACTER_SETS
 
 TEMPLATE: Final = Path(__file__).with_name("conformance_template.md")
 QUALITY: Final = Path(__file__).parents[1] / "quality.yaml"
+WEB_QUALITY: Final = Path(__file__).parents[2] / "dicomweb" / "quality.yaml"
+WEB_TRANSACTIONS: Final = (  # the name, and the entries that verify the client and the server
+    (
+        "Store (STOW-RS)",
+        "STOW-RS, where only a listed object counts as delivered",
+        "STOW-RS, with the outcome of each object",
+    ),
+    ("Search (QIDO-RS)", "searching and retrieving", "QIDO-RS for studies, series and instances"),
+    ("Retrieve (WADO-RS)", "searching and retrieving", "WADO-RS for objects, metadata, frames and bulk data"),
+)
 
 
 class Service(NamedTuple):
@@ -89,11 +99,10 @@ def statement() -> str:
         )
         for service in SERVICES
     }
-    gaps = [
-        f"- {entry['why'][0].upper()}{entry['why'][1:]}."
-        for entries in quality.values()
-        for entry in (entries.values() if isinstance(entries, dict) else ())
-        if isinstance(entry, dict) and entry["status"] == "todo"
+    web: Mapping[str, Any] = yaml.safe_load(WEB_QUALITY.read_text())
+    transactions = [
+        (name, _is_claimed_text(web["as a client"], client), _is_claimed_text(web["as a server"], server))
+        for name, client, server in WEB_TRANSACTIONS
     ]
     classes = [
         (_name(uid), f"`{uid}`", *roles[service.name]) for service in SERVICES for uid in service.classes
@@ -104,7 +113,10 @@ def statement() -> str:
             "service|as a caller (SCU)|as a server (SCP)",
             [(name, *support) for name, support in roles.items()],
         ),
-        gaps="\n".join(gaps) or "- No known gaps.",
+        gaps=_gaps(quality),
+        web_overview=_table("transaction|as a user agent|as an origin server", transactions),
+        web_gaps=_gaps(web),
+        web_peers="\n".join(_peers(web["peers"])),
         associations=DicomSource.model_fields["associations"].default,
         per_caller=DicomSource.model_fields["per_caller"].default,
         pdu_bytes=PDU_BYTES,
@@ -123,6 +135,17 @@ def statement() -> str:
             "transfer syntax|UID", [(_name(uid), f"`{uid}`") for uid in AllTransferSyntaxes]
         ),
     )
+
+
+def _gaps(quality: Mapping[str, Any]) -> str:
+    """Return a Markdown list of the reasons of all entries that are not implemented."""
+    gaps = [
+        f"- {entry['why'][0].upper()}{entry['why'][1:]}."
+        for entries in quality.values()
+        for entry in (entries.values() if isinstance(entries, dict) else ())
+        if isinstance(entry, dict) and entry["status"] == "todo"
+    ]
+    return "\n".join(gaps) or "- No known gaps."
 
 
 def _is_claimed_text(quality: Mapping[str, Any], entry: str) -> str:

@@ -21,7 +21,7 @@ INDEX_TIMEOUT_S: Final = 30.0
 class Holdings(NamedTuple):
     """Access to the stored objects."""
 
-    index: IndexUpdater
+    updater: IndexUpdater
     archive: RandomAccessArchive
     audit: AccessAudit
 
@@ -29,6 +29,6 @@ class Holdings(NamedTuple):
         """Run `work` on the up-to-date index. Raises `RequestError` or `StorageError`."""
         try:
             async with asyncio.timeout(INDEX_TIMEOUT_S):
-                return await self.index.query(work)
+                return await self.updater.query(work)
         except TimeoutError:
             raise RequestError(503, "the query index is busy or still being built: try again later") from None

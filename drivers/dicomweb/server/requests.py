@@ -61,6 +61,7 @@ class Requests:
         retrieve: Retrieve,
         holdings: Holdings,
         scratch: Scratch,
+        port: Callable[[], int],
         on_rejected: Callable[[str, str], None],
     ) -> None:
         """`tokens` is by client. `on_rejected` is called with the client's address and the reason."""
@@ -71,6 +72,7 @@ class Requests:
         self._retrieve: Final = retrieve
         self._holdings: Final = holdings
         self._scratch: Final = scratch
+        self._port: Final = port
         self._on_rejected: Final = on_rejected
 
     async def serve(self, stream: ServerStream) -> None:
@@ -189,4 +191,8 @@ class Requests:
         if model.public_url is not None:
             return str(parse_url(model.public_url)).rstrip("/")
         scheme = "http" if model.cert is None else "https"
-        return f"{scheme}://{host if _HOST.fullmatch(host) else model.listen}{self._root}"
+        if not _HOST.fullmatch(host):
+            host = str(model.listen)
+        elif not re.search(r":[0-9]+$", host):  # some clients omit the port, even if it is not the default
+            host = f"{host}:{self._port()}"
+        return f"{scheme}://{host}{self._root}"

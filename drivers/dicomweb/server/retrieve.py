@@ -149,7 +149,7 @@ class Retrieve:
             await holdings.audit.record_access("read", by=exchange.by, resources=[f"WADO-RS {subject}"])
             for item, content in zip(batch, contents, strict=True):
                 if content is None:
-                    await holdings.index.remove(item.document)
+                    await holdings.updater.remove(item.document)
                 else:
                     yield item, content
 

@@ -89,6 +89,7 @@ class DicomWebServer:
             retrieve=Retrieve(holdings, scratch, jobs),
             holdings=holdings,
             scratch=scratch,
+            port=self._port,
             on_rejected=self._record_rejection,
         )
         tasks = asyncio.TaskGroup()
@@ -143,6 +144,10 @@ class DicomWebServer:
             else:
                 self._setup_error = ""
                 return credentials
+
+    def _port(self) -> int:
+        bound = None if self.listener is None else self.listener.bound
+        return self._model.listen.port if bound is None else bound[1]
 
     def _record_rejection(self, host: str, reason: str) -> None:
         if self.listener is not None and self.listener.is_log_due(host, reason[:40]):

@@ -60,8 +60,10 @@ class ServerStream:
 
     async def next_request(self) -> RequestHead | None:
         """Return the head of the next request, or None if the connection cannot be used again."""
+        if self._http.is_over:
+            return None
         self.fields, self._budget_s, self._is_body_complete = (), self._timeout_s, False
-        while not self._http.is_over and (event := self._http.next_event()) is not Event.CLOSED:
+        while (event := self._http.next_event()) is not Event.CLOSED:
             if event is Event.HEAD:
                 self._phase, self._budget_s = Phase.ANSWERING, self._timeout_s
                 head = self._http.request

@@ -1,0 +1,32 @@
+# Features of the DICOMweb driver and the tests that verify them. done: verified by the listed tests; todo: not implemented.
+#
+# Source: part 18 of the DICOM standard, which is freely available.
+protocol: DICOMweb
+stack: {status: done, how: "our own, on the gateway's HTTP code; metadata and conversions are computed in the DICOM process"}
+
+as a server:
+  STOW-RS, with the outcome of each object: {status: done, proof: &server [tests/drivers/dicomweb/test_dicomweb_server.py]}
+  QIDO-RS for studies, series and instances: {status: done, proof: *server}
+  WADO-RS for objects, metadata, frames and bulk data: {status: done, proof: [tests/drivers/dicomweb/test_dicomweb_server.py, tests/drivers/dicomweb/test_dicomweb_parts.py]}
+  no acknowledged object is lost on kill -9: {status: done, proof: *server}
+  slow clients, a full disk, and limits: {status: done, proof: &limits [tests/drivers/dicomweb/test_dicomweb_limits.py]}
+  constant memory in both directions: {status: done, proof: &interop [tests/drivers/dicomweb/test_dicomweb_interop.py]}
+  rendered resources: {status: todo, why: "rendered images, thumbnails, WADO-URI and UPS-RS are not offered"}
+  XML and bulk data as input: {status: todo, why: "searches and metadata are not available in XML, and objects cannot be stored as metadata with bulk data"}
+  transcoding of frames: {status: todo, why: "frames and bulk data are served only in the stored compression"}
+  includefield: {status: todo, why: "`includefield` adds no attributes to search results"}
+
+as a client:
+  STOW-RS, where only a listed object counts as delivered: {status: done, proof: &client [tests/drivers/dicomweb/test_dicomweb_destination.py]}
+  an object that keeps failing does not block the queue: {status: done, proof: *client}
+  de-identification and decompression: {status: done, proof: *interop}
+  searching and retrieving: {status: todo, why: "the gateway does not search or retrieve from other DICOMweb servers"}
+
+peers:
+  "Orthanc's DICOMweb plug-in 1.7: STOW-RS in both directions, and QIDO-RS and WADO-RS as a client": {status: done, proof: *interop}
+  "dicomweb-client: STOW-RS, QIDO-RS and WADO-RS": {status: done, proof: *server}
+
+security:
+  TLS and tokens in both directions: {status: done, proof: *interop}
+  searches and retrievals are off by default, and audited before the response: {status: done, proof: [tests/drivers/dicomweb/test_dicomweb_server.py, tests/drivers/dicomweb/test_dicomweb_limits.py]}
+  tokens of an OAuth issuer at the source: {status: todo, why: "a DICOMweb source accepts only configured tokens, not those of an OAuth issuer"}

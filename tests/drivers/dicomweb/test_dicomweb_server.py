@@ -1,0 +1,247 @@
+"""A real gateway stores, searches and serves objects. Each test uses studies of its own."""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import io
+import socket
+from contextlib import closing
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+from pydicom import dcmread
+
+from tests.declared_limits import reaches
+from tests.drivers.dicom.sample_image import IMAGE
+from tests.drivers.dicomweb.web_rig import MULTIPART, SCANNER, VIEWER, WebSite, image, multipart, values
+from tests.peers import require
+from tests.planted_patients import NUMBER
+from tests.system.document_rig import PLANTED
+from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import scaled_timeout
+
+STUDY, INSTANCE, FAILED, STORED, REASON = "0020000D", "00080018", "00081198", "00081199", "00081197"
+AS_STORED = 'multipart/related; type="application/dicom"; transfer-syntax=*'
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("dicomweb")
+    with WebSite(folder, max_object="3MB", origins=["https://viewer.example"]).running() as running:
+        yield running
+        assert not list(running.gateway.state.glob("dicomweb/temporary/*/*"))
+    assert not any(PLANTED.search(file.read_bytes()) for file in (running.gateway.state / "audit").iterdir())
+
+
+def sample(name: str) -> tuple[bytes, str]:
+    """Return a file that pydicom ships, and its path below the service."""
+    data_set = dcmread(path := IMAGE.with_name(name))
+    uids = data_set.StudyInstanceUID, data_set.SeriesInstanceUID, data_set.SOPInstanceUID
+    return path.read_bytes(), "/studies/{}/series/{}/instances/{}".format(*uids)
+
+
+@pytest.mark.interop
+def test_dicomweb_client_stores_searches_and_retrieves(site) -> None:
+    require("dicomweb-client")
+    from dicomweb_client import DICOMwebClient
+
+    scanner, viewer = (
+        DICOMwebClient(site.url, headers={"Authorization": f"Bearer {token}"}, chunk_size=10_000)
+        for token in (SCANNER, VIEWER)
+    )
+    sent = [dcmread(io.BytesIO(image(1, series, number))) for series, number in ((1, 1), (1, 2), (2, 1))]
+    response = scanner.store_instances(sent, study_instance_uid="1.2.1")
+    assert [item.ReferencedSOPInstanceUID for item in response.ReferencedSOPSequence] == [
+        "1.2.1.1.1", "1.2.1.1.2", "1.2.1.2.1",
+    ]  # fmt: skip
+    (study,) = viewer.search_for_studies(search_filters={"StudyInstanceUID": "1.2.1", "PatientID": NUMBER})
+    assert [study[tag]["Value"] for tag in ("00201206", "00201208", "00080061")] == [[2], [3], ["CT"]]
+    assert values(viewer.search_for_series("1.2.1"), "00201209") == [2, 1]
+    assert len(viewer.search_for_instances("1.2.1", limit=2, get_remaining=True)) == 3
+    assert viewer.retrieve_study("1.2.1") == sent
+    assert viewer.retrieve_instance("1.2.1", "1.2.1.2", "1.2.1.2.1") == sent[2]
+    assert viewer.retrieve_instance_frames("1.2.1", "1.2.1.1", "1.2.1.1.1", [1]) == [sent[0].PixelData]
+    metadata = viewer.retrieve_series_metadata("1.2.1", "1.2.1.1")
+    assert values(metadata, INSTANCE) == ["1.2.1.1.1", "1.2.1.1.2"]
+    url = metadata[0]["7FE00010"]["BulkDataURI"]
+    assert url.startswith(site.url)
+    assert viewer.retrieve_bulkdata(url) == [sent[0].PixelData]
+
+
+def test_objects_are_forwarded_unchanged_and_duplicates_only_once(site) -> None:
+    small, large = image(2), image(2, 1, 2, PixelData=b"\r\n--cu\0\1" * 300_000)
+    assert site.store(small, large, small).status == 200
+    last = image(2, 1, 3)
+    assert (
+        site.request("POST", "/studies", last, token=SCANNER, Content_Type="application/dicom").status == 200
+    )
+    until(lambda: last in site.delivered(), "the last object")
+    assert [site.delivered().count(data) for data in (small, large)] == [1, 1]
+    assert [data for _, data in site.get("/studies/1.2.2", Accept=AS_STORED).parts()] == [small, large, last]
+
+
+@reaches("drivers.dicomweb.config.DicomWebSource.object_bytes_max")
+def test_each_failed_object_is_listed_and_not_stored(site) -> None:
+    too_large = image(3, 1, 2, PixelData=bytes(3_000_000))
+    reply = site.store(image(3), image(4), too_large, b"no DICOM", path="/studies/1.2.3")
+    assert reply.status == 202
+    assert "object 2: found another StudyInstanceUID" in reply.headers["Warning"]
+    assert values(reply.json()[STORED]["Value"], "00081155") == ["1.2.3.1.1"]
+    assert values(reply.json()[FAILED]["Value"], REASON) == [0xA900, 0x0110]
+    assert values(reply.json()["0008119A"]["Value"], REASON) == [0xC000]
+    assert values(site.get("/instances?StudyInstanceUID=1.2.3,1.2.4").json(), INSTANCE) == ["1.2.3.1.1"]
+    reply = site.store(image(4), path="/studies/1.2.3", Accept="application/dicom+xml")
+    assert reply.status == 409
+    reason = ElementTree.fromstring(reply.body).find(f".//*[@tag='{REASON}']/*")
+    assert reason.text == str(0xA900)
+
+
+def test_incomplete_object_is_never_stored(site) -> None:
+    body = multipart(image(5), image(5, 1, 2))[:-500]
+    assert site.request("POST", "/studies", body, token=SCANNER, Content_Type=MULTIPART).status == 400
+    single = image(5, 1, 3)
+    with closing(site.connect()) as connection:
+        headers = {"Authorization": f"Bearer {SCANNER}", "Content-Type": "application/dicom"}
+        connection.request(
+            "POST", "/dicom-web/studies", single[:-9], headers | {"Content-Length": len(single)}
+        )
+    site.gateway.await_log("a store request was not completed")
+    assert values(site.get("/studies/1.2.5/instances").json(), INSTANCE) == ["1.2.5.1.1"]
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "token", "status"),
+    [
+        ("POST", "/studies", "", 401),
+        ("POST", "/studies", VIEWER, 403),
+        ("POST", "/studies", SCANNER, 415),
+        ("GET", "/studies", "", 401),
+        ("GET", "/studies", VIEWER[:-1], 401),
+        ("GET", "/studies", SCANNER, 403),
+        ("GET", "/studies/1.2.1", SCANNER, 403),
+        ("GET", "/studies/1.2.1/metadata", SCANNER, 403),
+        ("DELETE", "/studies/1.2.1", VIEWER, 405),
+        ("GET", "/studies/9.9", VIEWER, 404),
+        ("GET", "/studies/9.9/metadata", VIEWER, 404),
+        ("GET", "/studies/*", VIEWER, 404),
+        ("GET", "/metadata", VIEWER, 404),
+        ("GET", "/studies/1.2.1/rendered", VIEWER, 404),
+        ("GET", "/studies?PatientID=nobody", VIEWER, 204),
+        ("GET", f"/studies?OtherPatientIDs={NUMBER}", VIEWER, 400),
+        ("GET", "/studies?StudyDate=2026-01-31", VIEWER, 400),
+        ("GET", "/studies?limit=-1", VIEWER, 400),
+        ("GET", "/studies?PatientName=M%FCller", VIEWER, 400),
+    ],
+)
+def test_status(site, method, path, token, status) -> None:
+    reply = site.request(method, path, token=token)
+    assert reply.status == status
+    assert not PLANTED.search(reply.body)
+
+
+def test_rejected_upload_gets_its_status_and_a_connection_is_reused(site) -> None:
+    assert site.store(bytes(5_000_000), token="").status == 401
+    login = {"Authorization": f"Basic {base64.b64encode(f'anyone:{VIEWER}'.encode()).decode()}"}
+    with closing(site.connect()) as connection:
+        for path, status in (("/studies/9.9", 404), ("/studies?PatientID=nobody", 204)):
+            connection.request("GET", f"/dicom-web{path}", headers=login)
+            response = connection.getresponse()
+            response.read()
+            assert (response.status, response.will_close) == (status, False)
+
+
+def test_continue_is_sent_only_to_an_authorised_client(site) -> None:
+    for token, status in ((SCANNER, b"100"), (VIEWER, b"403")):
+        with socket.create_connection((LOOPBACK, site.port), scaled_timeout(10)) as peer:
+            fields = f"Authorization: Bearer {token}\r\nContent-Type: {MULTIPART}\r\nContent-Length: 9"
+            fields += "\r\nExpect: 100-continue"
+            peer.sendall(f"POST /dicom-web/studies HTTP/1.1\r\nHost: x\r\n{fields}\r\n\r\n".encode())
+            assert peer.recv(100).split()[1] == status
+
+
+def test_search_matches_and_pages(site) -> None:
+    name = {"SpecificCharacterSet": "ISO_IR 100", "PatientName": "Müller^Jörg", "PatientID": "search"}
+    objects = [
+        image(60 + day, StudyDate=f"2026010{day}", Modality=modality, **name)
+        for day, modality in enumerate(("CT", "MR", "US"), 1)
+    ]
+    assert site.store(*objects).status == 200
+
+    def found(query: str) -> list[str]:
+        return values(site.get(f"/studies?00100020=search&{query}").json(), STUDY)
+
+    assert found("PatientName=M%C3%9CL*&includefield=all&AccessionNumber=") == ["1.2.61", "1.2.62", "1.2.63"]
+    assert found("StudyDate=20260102-") == ["1.2.62", "1.2.63"]
+    assert found("ModalitiesInStudy=CT,US") == ["1.2.61", "1.2.63"]
+    page = site.get("/studies?PatientID=search&limit=1&offset=1")
+    assert "additional results" in page.headers["Warning"]
+    assert values(page.json(), "00100010") == [{"Alphabetic": "Müller^Jörg"}]
+    assert values(page.json(), "00081190") == [f"{site.url}/studies/1.2.62"]
+    assert site.get("/studies?PatientID=search&limit=1&offset=2").headers["Warning"] is None
+
+
+def test_reads_and_searches_are_audited_before_the_response(site) -> None:
+    site.store(image(7))
+    before = len(site.gateway.audit("traffic"))
+    site.get(f"/series?PatientID={NUMBER}")
+    site.get("/studies/1.2.7")
+    records = [record for record in site.gateway.audit("traffic")[before:] if "by" in record]
+    assert [(record["did"], record["by"]) for record in records[:2]] == [
+        ("search", "viewer at 127.0.0.1"), ("read", "viewer at 127.0.0.1"),
+    ]  # fmt: skip
+    assert records[0]["places"] == ["PatientID"]
+    assert records[1]["id"]
+
+
+def test_implicit_vr_is_converted_unless_the_stored_syntax_is_requested(site) -> None:
+    data, path = sample("MR_small_implicit.dcm")
+    site.store(data)
+    ((content_type, converted),) = site.get(path).parts()
+    assert content_type == "application/dicom; transfer-syntax=1.2.840.10008.1.2.1"
+    assert dcmread(io.BytesIO(converted)).PixelData == dcmread(io.BytesIO(data)).PixelData
+    assert site.get(path, Accept="application/dicom; transfer-syntax=*").body == data
+    assert site.get(path, Accept="image/jpeg").status == 406
+
+
+def test_compressed_frames_are_served_as_stored(site) -> None:
+    from pydicom.encaps import generate_frames
+
+    data, path = sample("SC_rgb_rle_2frame.dcm")
+    site.store(data)
+    frames = list(generate_frames(dcmread(io.BytesIO(data)).PixelData, number_of_frames=2))
+    raw = 'multipart/related; type="application/octet-stream"'
+    content_type = "image/dicom-rle; transfer-syntax=1.2.840.10008.1.2.5"
+    parts = site.get(f"{path}/frames/2,1", Accept=f"{raw}; transfer-syntax=*").parts()
+    assert parts == [(content_type, frames[1]), (content_type, frames[0])]
+    assert site.get(f"{path}/frames/1", Accept=raw).status == 406
+    assert site.get(f"{path}/frames/3").status == 404
+
+
+def test_failure_after_the_first_object_leaves_the_response_incomplete(site) -> None:
+    site.store(image(8), image(8, 1, 2)[:-2000])
+    with pytest.raises(http.client.IncompleteRead):
+        site.get("/studies/1.2.8/metadata")
+    reply = site.get("/studies/1.2.8/series/1.2.8.1/instances/1.2.8.1.2/metadata")
+    assert (reply.status, b"truncated" in reply.body) == (406, True)
+
+
+def test_only_listed_origins_may_call_from_a_browser(site) -> None:
+    allowed = site.request("OPTIONS", "/studies", Origin="https://viewer.example")
+    assert allowed.headers["Access-Control-Allow-Origin"] == "https://viewer.example"
+    assert site.request("OPTIONS", "/studies", Origin="https://other.example").status == 403
+    assert site.get("/studies", Origin="https://other.example").headers["Access-Control-Allow-Origin"] is None
+
+
+def test_acknowledged_objects_survive_a_kill_and_defaults_disclose_nothing(tmp_path: Path) -> None:
+    site = WebSite(tmp_path, clients={})
+    site.out.rmdir()  # so that the objects stay queued
+    objects = [image(9), image(9, 1, 2, PixelData=bytes(2_000_000))]
+    with site.running():
+        assert site.store(*objects, token="").status == 200
+        assert [site.request("GET", path).status for path in ("/studies", "/studies/1.2.9")] == [403, 403]
+        site.gateway.kill()
+        site.out.mkdir()
+        site.start()
+        until(lambda: sorted(site.delivered()) == sorted(objects), "both objects")
