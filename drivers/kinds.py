@@ -35,6 +35,10 @@ DRIVER_LIBRARIES: Final = {
     "gufo": ("gufo-snmp", "snmp"),
     "pydicom": ("pydicom", "dicom"),
     "pynetdicom": ("pynetdicom", "dicom"),
+    "numpy": ("numpy", "dicom-codecs"),
+    "_gdcm": ("python-gdcm", "dicom-codecs"),
+    "pylibjpeg": ("pylibjpeg", "dicom-codecs"),
+    "openjpeg": ("pylibjpeg-openjpeg", "dicom-codecs"),
 }
 """Optional driver dependencies: module → (its package, the extra that installs it, named
 after the driver).

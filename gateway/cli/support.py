@@ -159,10 +159,14 @@ def _configuration(config_path: Path, inventory: Inventory | ConfigError, reads:
     """
     from gateway.config.files import main_file
     from gateway.config.inventory import Inventory
+    from gateway.config.yaml_files import SUFFIXES
 
     files: tuple[Path, ...] = (main_file(config_path),)
     if isinstance(inventory, Inventory):
-        files = inventory.files
+        # lookup tables may hold patient numbers
+        files = tuple(
+            path for path in inventory.files if path not in inventory.maps or path.suffix in SUFFIXES
+        )
     else:
         yield "configuration", inventory
     config_dir = main_file(config_path).parent.absolute()

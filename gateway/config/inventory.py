@@ -35,7 +35,7 @@ class Inventory(msgspec.Struct, frozen=True, kw_only=True):
     journal_directory: str | None  # `journal: directory`, as written
     files: tuple[Path, ...]  # the main file, everything it includes, and the site's own maps that it uses
     named: tuple[NamedFile, ...]
-    maps: tuple[Path, ...]  # the subset of `files` that are maps
+    maps: tuple[Path, ...]  # the subset of `files` that are maps or lookup tables
     kinds: Kinds  # the drivers and uplinks used to read the configuration
 
 

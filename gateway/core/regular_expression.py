@@ -6,8 +6,7 @@ Errors are raised as `ValueError`. Their messages never contain the searched tex
 from __future__ import annotations
 
 import re
-import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
 # Limit (Documents): Size of a text that a regular expression searches, and of the result of a replacement.
@@ -88,11 +87,11 @@ class RegularExpression:
                 )
         return tuple(part for part in (*parts, _encode(replacement[end:])) if part != b"")
 
-    def replace(self, text: str, template: Template, *, deadline_s: float) -> str:
+    def replace(self, text: str, template: Template, *, is_overdue: Callable[[], bool]) -> str:
         """Replace every match. An empty match directly after another match is skipped, as in sed.
 
         Each search is linear, but there may be one for each character. `TimeoutError` is therefore raised
-        when `time.thread_time()` passes `deadline_s`.
+        if `is_overdue` returns True after a match.
         """
         data, result, end = _encode(text), bytearray(), 0
         if len(data) * self.program_size > SEARCH_STEPS_MAX:  # a search cannot be interrupted
@@ -101,7 +100,7 @@ class RegularExpression:
                 f"{SEARCH_STEPS_MAX // self.program_size:,} for a pattern of this complexity"
             )
         for match in self._matches(data):
-            if time.thread_time() > deadline_s:
+            if is_overdue():
                 raise TimeoutError
             result += data[end : match.start()]
             end = match.end()

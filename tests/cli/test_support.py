@@ -19,6 +19,7 @@ gateway: {name: gw1}   # the old password: hunter2
 include: [devices.yaml]
 uplinks:
   cloud: {kind: mqtt, url: "mqtt://127.0.0.1", username: gw, password_file: pass.txt}
+documents: {routes: [{to: lab, edit: [{lookup: {PID-3.1: numbers.csv}}]}]}
 """
 
 
@@ -28,6 +29,7 @@ def test_bundle_has_diagnostics_and_no_secrets(tmp_path: Path, monkeypatch: pyte
     (tmp_path / "devices.yaml").write_text(
         "devices: {pump: {host: 127.0.0.1, unit: 1, tags: {a: {at: 1}}}}\n"
     )
+    (tmp_path / "numbers.csv").write_text("old,new\n1,hunter2\n")
     (tmp_path / "pass.txt").write_text("hunter2")
     (tmp_path / "pass.txt").chmod(0o600)
     file = tmp_path / "out.zip"

@@ -25,7 +25,7 @@ from tests.packages.building import ROOT, build, only_match
 
 pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(600)]
 Json = dict[str, Any]
-NOT_IN_THE_PACKAGE = {"http3", "pkcs11"}
+NOT_IN_THE_PACKAGE = {"dicom-codecs", "http3", "pkcs11"}
 
 
 @pytest.fixture(scope="module")

@@ -40,7 +40,9 @@ def replace_matches(text: str, pattern: str, replacement: str) -> str:
 
     def replace(compiled: RegularExpression) -> str:
         deadline_s = time.thread_time() + _REPLACE_S_MAX
-        return compiled.replace(text, compiled.template(replacement), deadline_s=deadline_s)
+        return compiled.replace(
+            text, compiled.template(replacement), is_overdue=lambda: time.thread_time() > deadline_s
+        )
 
     return _apply(text, pattern, "", replace) if pattern else text
 

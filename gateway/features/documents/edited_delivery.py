@@ -15,6 +15,7 @@ from gateway.core.document_editing import Content
 from gateway.core.document_transport import ConfirmationFollows, DocumentDestination, OutgoingDocument
 from gateway.features.documents.records import StoredDocument
 from gateway.features.documents.route_edits import RouteEdits
+from gateway.features.documents.trail import DocumentTrail
 from gateway.pipeline.edit.steps import WouldBlockError
 
 _INLINE_BYTES_MAX: Final = 20_000  # a larger document is edited in a thread
@@ -24,12 +25,19 @@ class EditedDelivery:
     """Applies the edits for one destination. It has its own thread, so a large image delays no other."""
 
     def __init__(
-        self, name: str, transport: DocumentDestination, edits: Callable[[], RouteEdits], *, at_once: int
+        self,
+        name: str,
+        transport: DocumentDestination,
+        edits: Callable[[], RouteEdits],
+        *,
+        trail: DocumentTrail,
+        at_once: int,
     ) -> None:
         """`edits` returns the edits of the current configuration."""
         self._name: Final = name
         self._transport: Final = transport
         self._edits: Final = edits
+        self._trail: Final = trail
         self._thread: Final = DetachedWorker("documents-edit")
         self._results_max: Final = at_once
         # by `OutgoingDocument.id`, so that the attempts during an outage do not repeat the work
@@ -40,7 +48,12 @@ class EditedDelivery:
         try:
             edited = await self.edited(stored, outgoing)
         except ValueError as error:
+            self._trail.note_edit(stored.position, self._name, None)
             return str(error)
+        if outgoing.document.digest == stored.document.digest:  # otherwise it is the output of a map
+            self._trail.note_edit(
+                stored.position, self._name, None if edited is outgoing else edited.document
+            )
         try:
             rejection = await self._transport.send(edited)
         except ConfirmationFollows:

@@ -328,7 +328,11 @@ class RunningDestination:
         )
         self._service: Final = service
         self._editing: Final = EditedDelivery(
-            spec.name, self.transport, lambda: translations.edits, at_once=spec.model.at_once()
+            spec.name,
+            self.transport,
+            lambda: translations.edits,
+            trail=service.trail,
+            at_once=spec.model.at_once(),
         )
 
     def close(self) -> None:

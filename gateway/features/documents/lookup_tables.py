@@ -40,7 +40,7 @@ def read_lookup_table(data: bytes, lookup: Lookup, warn: Callable[[str, str], No
         text, guessed = next(decodings(data, name, None))
         if guessed:
             warn(f"text in {name} that is not UTF-8 and is read as {guessed}", "a table saved as CSV UTF-8")
-        return _table(_rows(text.removesuffix("\x1a"), name), lookup)
+        return _table(_rows(text.removesuffix("\x1a"), name), lookup, warn)
     except ConfigError as error:
         position, _, reason = str(error).partition(": found ")
         found, _, expected = reason.partition(", expected ")
@@ -49,7 +49,7 @@ def read_lookup_table(data: bytes, lookup: Lookup, warn: Callable[[str, str], No
 
 def _rows(text: str, name: str) -> Iterator[Row]:
     def fit(separator: str) -> tuple[bool, int]:
-        """Return how many of the first rows have as many cells as the header, if that has several."""
+        """Return whether the header has several cells, and how many of the first rows have as many."""
         rows = csv_rows(text[:_SAMPLE_CHARACTERS], separator, name, is_strict=False)
         widths = [len(row.cells) for row in islice(rows, 100)] or [0]
         return widths[0] > 1, widths.count(widths[0])
@@ -59,12 +59,17 @@ def _rows(text: str, name: str) -> Iterator[Row]:
     return csv_rows(text, max(_SEPARATORS, key=fit), name, is_strict=True)
 
 
-def _table(rows: Iterator[Row], lookup: Lookup) -> dict[str, str]:
+def _table(rows: Iterator[Row], lookup: Lookup, warn: Callable[[str, str], None]) -> dict[str, str]:
     name = lookup.table
     titles = [clean_cell(cell) for cell in next(rows, Row(1, [])).cells]
     while titles and not titles[-1]:
         titles.pop()
     key_index, value_index = _columns(titles, lookup)
+    if lookup.key is None and lookup.value is None and re.search(r"\d", "".join(titles)):
+        warn(
+            f"digits in the first row of {name}, which is read as the header and not looked up",
+            "a header such as old,new, or `key` with the title of a column",
+        )
     table: dict[str, str] = {}
     first_rows: dict[str, int] = {}
     for count, row in enumerate(rows, 1):

@@ -1,4 +1,4 @@
-"""Compiles the maps that routes refer to, so that their errors are reported before anything starts."""
+"""Compiles the maps of routes, so that their errors are reported before the start, and describes edits."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Final
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.site import Site
 from gateway.core.errors import ConfigError
+from gateway.core.formatting import format_count
 from gateway.pipeline.plan.planners import Planner
 
 
@@ -24,6 +25,23 @@ def _map_errors(site: Site) -> Iterator[str]:
             document_translator(document_map, gateway=documents.gateway, site=documents.site)
         except ConfigError as error:
             yield from str(error).splitlines()
+
+
+def edit_lines(site: Site) -> Iterator[str]:
+    """Yield a line for each route with an edit, for `gateway plan`."""
+    documents = site.section(DocumentsSpec)
+    if documents is None:
+        return
+    for number, route in enumerate(documents.routes, 1):
+        if route.edit:
+            tables = dict.fromkeys(
+                f"{lookup.table} with {format_count(len(documents.tables[lookup.columns]), 'row')}"
+                for step in route.edit
+                for lookup in (step.lookup or {}).values()
+            )
+            sources = ", ".join(route.carried_sources(documents.sources)) or "no source"
+            steps = format_count(len(route.edit), "edit step")
+            yield f"route {number} from {sources} to {', '.join(route.to)}: {', '.join([steps, *tables])}"
 
 
 PLANNER: Final = Planner(errors=_map_errors)

@@ -25,6 +25,13 @@ class DocumentTrail(Protocol):
         """
         ...
 
+    def note_edit(self, position: Position, destination: str, sent: Document | None) -> None:
+        """Note the edited document that is about to be sent, for the record of the response.
+
+        `sent` is None if the document is sent unchanged.
+        """
+        ...
+
     def record_response(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
         """Record that a destination accepted or rejected a document.
 
@@ -66,6 +73,9 @@ class NoTrail:
     def record_receipt(
         self, position: Position, document: Document, *, source: str, sender: str, label: str
     ) -> None:
+        """Do nothing."""
+
+    def note_edit(self, position: Position, destination: str, sent: Document | None) -> None:
         """Do nothing."""
 
     def record_response(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:

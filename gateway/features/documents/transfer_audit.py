@@ -52,6 +52,7 @@ class AuditTrail:
         )
         self._reserve: Final = DiskReserve(filesystem, state / AUDIT_RESERVE)
         self._waiting: Final[deque[tuple[int, dict[str, Any]]]] = deque()
+        self._edits: Final[dict[tuple[Position, str], dict[str, Any]]] = {}  # of documents in flight
         self._dropped = 0
         self._worker: Worker | None = None  # dedicated, so that commands never wait for these writes
         self._last_error = ""
@@ -121,10 +122,23 @@ class AuditTrail:
         """Record a received document. See `DocumentTrail.record_receipt`."""
         self._add_received(position, document, source=source, label=label, sender=sender)
 
+    def note_edit(self, position: Position, destination: str, sent: Document | None) -> None:
+        """Note what is sent instead of a document. See `DocumentTrail.note_edit`."""
+        if sent is None:
+            self._edits.pop((position, destination), None)
+        else:
+            self._edits[position, destination] = {
+                "label": "edited",
+                "bytes": sent.size_bytes,
+                "sha256": sent.digest,
+            }
+
     def record_response(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
         """Record a destination's response. See `DocumentTrail.record_response`."""
         action = "delivered" if rejection is None else "refused"
         fields = {"did": action, "id": id_text(stored.id), "destination": destination, "reason": rejection}
+        if self._edits:
+            fields |= self._edits.pop((stored.position, destination), {})
         self._waiting.append((self._clock.wall_ns(), fields))  # never dropped: its sender waits for `sync`
 
     def read(self, position: Position, *, source: str, by: str) -> None:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from gateway.config.document_edits import EditStep, Lookup, LookupTables, Replacement
+from gateway.core.document import BinaryKind
 from gateway.core.document_editing import Content, Draft, EditableKind, EditPath, PathUse, Scope
 from gateway.core.document_envelope import ENVELOPE_PATHS, NO_ENVELOPE
 from gateway.core.document_paths import DocumentFilter
@@ -79,6 +80,7 @@ class Edit:
         """Use `compile_edit` to create an edit."""
         self._kind: Final = kind
         self._steps: Final = steps
+        self._is_binary: Final = _is_binary(kind)
 
     def apply(
         self, content: Content, *, envelope: Mapping[str, str] = NO_ENVELOPE, may_block: bool = True
@@ -87,8 +89,10 @@ class Edit:
 
         `envelope` has the values for conditions on `ENVELOPE_PATHS`. Raises `ValueError` with the step, the
         field and the reason if the edit cannot be applied. Without `may_block`, raises `WouldBlockError`
-        instead of searching a long text.
+        instead of searching a long text or parsing a binary document, which may be compressed.
         """
+        if self._is_binary and not may_block:
+            raise WouldBlockError
         with isolated(ValueError, StorageError, OSError, WouldBlockError):
             try:
                 run = _Run(self._kind.draft(content), envelope, may_block=may_block)
@@ -101,6 +105,10 @@ class Edit:
                 return run.draft.finish()
             except ValueError as error:
                 raise ValueError(f"edit: {error}") from None
+
+
+def _is_binary(kind: object) -> bool:
+    return isinstance(kind, BinaryKind)
 
 
 def _apply_step(step: _Step, number: int, run: _Run) -> None:
@@ -199,6 +207,7 @@ class _StepCompiler:
             with self._reporting("replace", name, "pattern"):
                 pattern = RegularExpression(replacement.pattern)
                 with self._reporting("replace", name, "with"):
+                    _check_backslashes(replacement.text, pattern)
                     replace = partial(_replace, pattern, pattern.template(replacement.text))
                     yield (
                         f"replace {name}",
@@ -216,6 +225,13 @@ class _StepCompiler:
         except ValueError as error:
             found, expected = split_found_expected(error)
             self.problems.append(Problem((self._index, *path), found, expected or "a valid step"))
+
+
+def _check_backslashes(replacement: str, pattern: RegularExpression) -> None:
+    """Reject the group references of sed and Python, which would be inserted literally."""
+    for number in range(1, pattern.groups + 1):
+        if f"\\{number}" in replacement:
+            raise ValueError(f"found \\{number}, expected ${number} to insert the group")
 
 
 def _set(path: EditPath, text: str, run: _Run, scope: Scope) -> None:
@@ -252,7 +268,7 @@ def _replace(pattern: RegularExpression, template: Template, run: _Run, text: st
         raise WouldBlockError
     run.deadline_s = run.deadline_s or time.thread_time() + REPLACE_CPU_S_MAX
     try:
-        return pattern.replace(text, template, deadline_s=run.deadline_s)
+        return pattern.replace(text, template, is_overdue=lambda: time.thread_time() > run.deadline_s)
     except TimeoutError:
         raise ValueError(
             f"the regular expressions need more than {REPLACE_CPU_S_MAX:g} s for this document: use a more "

@@ -1,0 +1,248 @@
+"""A queued document leaves with the edit of its current route, or not at all."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+from contextlib import asynccontextmanager
+
+import msgspec
+import pytest
+
+from gateway.aio.backoff import Backoff
+from gateway.aio.clock import SystemClock
+from gateway.aio.supervisor import Supervisor
+from gateway.config.document_models import DocumentsSpec
+from gateway.config.load import load
+from gateway.core.document import Document
+from gateway.core.errors import LinkError
+from gateway.disk.filesystem import RealFileSystem
+from gateway.features.documents.api import DocumentRequest
+from gateway.features.documents.rollback import Routed
+from gateway.features.documents.route_edits import EDIT_REMOVED
+from gateway.features.documents.routes import Route
+from gateway.features.documents.service import Documents
+from gateway.features.documents.store import Destination
+from gateway.features.documents.translation import EDITED, Translation
+from gateway.pipeline.plan.document_kinds import DocumentKinds
+from tests.config.kinds import kinds
+from tests.timeouts import scaled_timeout
+
+ADT = b"MSH|^~\\&|WARD||OLD||20260101||ADT^A01|1|P|2.5\rPID|1||7\r"
+ORU = ADT.replace(b"ADT^A01", b"ORU^R01") + b"OBR|1\rOBX|1|NM|8867-4^Heart rate^LN||60||||||F\r"
+
+
+def route(text=None, **keys):
+    """Return a route to lab, whose edit sets MSH-5 to `text`."""
+    return {"to": "lab", **keys, **({} if text is None else {"edit": [{"set": {"MSH-5": text}}]})}
+
+
+class Site:
+    """The documents service with folders as source and destination."""
+
+    def __init__(self, folder, supervisor):
+        self.folder = folder
+        self.documents = Documents(
+            journal=folder / "journal", state=folder, filesystem=RealFileSystem(), clock=SystemClock(),
+            supervisor=supervisor, run_in_thread=asyncio.to_thread, types=DocumentKinds(), publish=None,
+        )  # fmt: skip
+        self.source = "ward"
+
+    def spec(self, routes):
+        for name in ("in", "out"):
+            (self.folder / name).mkdir(exist_ok=True)
+        section = {
+            "sources": {self.source: {"driver": "folder", "path": str(self.folder / "in"), "type": "hl7v2"}},
+            "destinations": {"lab": {"driver": "folder", "path": str(self.folder / "out")}},
+            "routes": routes,
+        }
+        file = self.folder / "gateway.yaml"
+        file.write_text(json.dumps({"version": 1, "gateway": {"name": "gw"}, "documents": section}))
+        return load(file, kinds()).section(DocumentsSpec)
+
+    async def reload(self, *routes):
+        await self.documents.reload(self.spec(routes))
+
+    async def accept(self, *messages):
+        for message in messages:
+            await self.documents.intake_of(self.source).accept(message)
+
+    async def do(self, action):
+        await self.documents.execute(DocumentRequest(action=action, destination="lab", by="test", why="test"))
+
+    async def sent(self):
+        """Wait until the queue is empty, and take the files from the destination's folder."""
+        while self.documents.status().destinations[0].waiting:  # noqa: ASYNC110 - test code
+            await asyncio.sleep(0.002)
+        files = [path for path in (self.folder / "out").iterdir() if path.is_file()]
+        contents = sorted(path.read_bytes() for path in files)
+        for path in files:
+            path.unlink()
+        return contents
+
+    async def records(self):
+        return await asyncio.to_thread(list, self.documents._service.documents())
+
+    async def reason(self):
+        """Return the reason of the only dead letter, and check that nothing was sent."""
+        assert await self.sent() == []
+        assert self.documents.status().destinations[0].refused == 1
+        await self.do("release")  # returns when the dead letter is on disk
+        return (await self.records())[-1].note
+
+
+def run(folder, routes, scenario):
+    @asynccontextmanager
+    async def running():
+        async with asyncio.timeout(scaled_timeout(30)), Supervisor() as supervisor:
+            site = Site(folder, supervisor)
+            await site.documents.start(site.spec(routes))
+            try:
+                yield site
+            finally:
+                await site.documents.stop()
+
+    async def main():
+        async with running() as site:
+            await scenario(site)
+
+    asyncio.run(main())
+
+
+def edited(message, text):
+    return message.replace(b"OLD", text.encode())
+
+
+@pytest.mark.parametrize("padding", [0, 30_000, pytest.param(5_000_000, marks=pytest.mark.long)])
+def test_the_original_is_stored_and_replay_uses_the_current_edit(tmp_path, padding):
+    message = ADT + b"NTE|1||" + b"x" * padding + b"\r"
+
+    async def scenario(site):
+        await site.accept(message)
+        assert await site.sent() == [edited(message, "A")]
+        await site.reload(route("B"))
+        await site.do("replay")
+        assert await site.sent() == [edited(message, "B")]
+        assert {stored.document.digest for stored in await site.records()} == {
+            hashlib.sha256(message).hexdigest()
+        }
+
+    run(tmp_path, [route("A")], scenario)
+
+
+BY_TYPE = [route("A", where={"MSH-9.1": "ADT"}), route("B", where={"MSH-9.1": "ORU"})]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "texts"),
+    [
+        ([route()], BY_TYPE, "AB"),
+        (BY_TYPE, BY_TYPE[::-1], "AB"),
+        (BY_TYPE, [route("C", where={"MSH-9.2": "A01"}), route("B", where={"MSH-9.2": "!A01"})], "CB"),
+        (BY_TYPE, BY_TYPE[1:], "-B"),
+        ([route()], BY_TYPE[1:], "-B"),
+    ],
+    ids=["added", "reordered", "changed", "removed", "narrowed"],
+)
+def test_queued_documents_after_a_restart_with_other_routes(tmp_path, before, after, texts):
+    async def queue(site):
+        await site.do("hold")
+        await site.accept(ADT, ORU)
+
+    async def deliver(site):
+        await site.do("release")
+        expected = [
+            edited(message, text) for message, text in zip((ADT, ORU), texts, strict=True) if text != "-"
+        ]
+        assert await site.sent() == sorted(expected)
+        assert site.documents.status().destinations[0].refused == texts.count("-")
+        audit = "".join(path.read_text() for path in tmp_path.glob("audit/traffic-*.jsonl"))
+        records = [record for record in map(json.loads, audit.splitlines()) if record["did"] == "delivered"]
+        assert [(record["label"], record["sha256"]) for record in records] == [
+            ("edited", hashlib.sha256(message).hexdigest()) for message in expected
+        ]
+
+    run(tmp_path, before, queue)
+    run(tmp_path, after, deliver)
+
+
+def test_queued_documents_keep_their_edit_when_the_source_is_renamed(tmp_path):
+    async def scenario(site):
+        await site.do("hold")
+        await site.accept(ADT)
+        site.source = "his"
+        await site.reload(route("A", **{"from": "his"}))
+        await site.do("release")
+        assert await site.sent() == [edited(ADT, "A")]
+
+    run(tmp_path, [route("A", **{"from": "ward"})], scenario)
+
+
+def test_a_failed_edit_is_dead_lettered_and_retried_with_the_new_table(tmp_path):
+    routes = [{"to": "lab", "edit": [{"set": {"MSH-3": "GW"}}, {"lookup": {"MSH-5": "names.csv"}}]}]
+    (tmp_path / "names.csv").write_text("old,new\nOTHER,A\n")
+
+    async def scenario(site):
+        await site.accept(ADT)
+        assert "edit step 2 (lookup MSH-5): " in await site.reason()
+        (tmp_path / "names.csv").write_text("old,new\nOLD,B\n")
+        await site.reload(*routes)
+        await site.do("retry")
+        assert await site.sent() == [edited(ADT, "B").replace(b"WARD", b"GW")]
+
+    run(tmp_path, routes, scenario)
+
+
+def test_a_document_loses_its_edit_only_by_a_retry_after_the_warning(tmp_path):
+    async def scenario(site):
+        await site.accept(ADT)
+        assert "PV1" in await site.reason()
+        await site.reload(route())
+        await site.do("retry")
+        assert await site.reason() == EDIT_REMOVED
+        await site.do("retry")
+        assert await site.sent() == [ADT]
+        assert not (await site.records())[-1].translations
+
+    run(tmp_path, [{"to": "lab", "edit": [{"set": {"PV1-2": "I"}}]}], scenario)
+
+
+def test_the_original_beside_a_map_is_edited_on_every_attempt(tmp_path, monkeypatch):
+    monkeypatch.setattr(
+        "gateway.features.documents.sender.Backoff", lambda **_: Backoff(first_s=0.001, limit_s=1)
+    )
+    mapped = route(map="oru-r01-to-observation")
+
+    async def scenario(site):
+        transport, attempts = site.documents._destinations["lab"].transport, []
+        send = transport.send
+
+        async def fail_once(document):
+            attempts.append(b"".join(document.chunks()))
+            assert document.document == msgspec.structs.replace(
+                Document.of(document.document.type, attempts[-1]), received_ns=document.document.received_ns
+            )
+            if len(attempts) == 1:
+                await site.reload(route("B"), mapped)
+                raise LinkError("down")
+            return await send(document)
+
+        transport.send = fail_once
+        await site.accept(ORU)
+        assert len(await site.sent()) == 3  # the map writes two documents
+        assert attempts[:2] == [edited(ORU, "A"), edited(ORU, "B")]
+        assert json.loads(attempts[3])["resourceType"] == "Observation"
+
+    run(tmp_path, [route("A"), mapped], scenario)
+
+
+def test_stored_state_stays_compatible_with_versions_without_edits():
+    class OlderTranslation(msgspec.Struct):
+        maps: tuple[str, ...]
+
+    stored = msgspec.json.encode(Translation(maps=("",)).with_edit("1234"))
+    assert msgspec.json.decode(stored, type=OlderTranslation).maps == (EDITED,)
+    routed = Routed(destinations=[Destination(name="lab")], routes=[Route(to=("lab",))], route=None)
+    encoded = b'{"map":"","sources":[],"to":[],"types":[],"where":{}}'
+    assert routed.digests() == {"lab": hashlib.sha256(encoded).hexdigest()}
