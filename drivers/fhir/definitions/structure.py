@@ -15,6 +15,7 @@ from drivers.fhir.definitions.reduction import (
 )
 
 _CHOICE: Final = "[x]"
+_PROFILE_ELEMENT: Final = "http://hl7.org/fhir/StructureDefinition/elementdefinition-profile-element"
 _FHIR_TYPE: Final = "http://hl7.org/fhir/StructureDefinition/structuredefinition-fhir-type"
 
 
@@ -241,11 +242,21 @@ def _type(definition: Mapping[str, Any]) -> ElementType:
         code = type_names[0] if type_names else code.rpartition(".")[2].lower()
     return ElementType(
         code=code,
-        profiles=tuple(definition.get("profile", ())),
+        profiles=type_profiles(definition),
         target_profiles=tuple(definition.get("targetProfile", ())),
         aggregation=tuple(definition.get("aggregation", ())),
         versioning=definition.get("versioning", ""),
     )
+
+
+def type_profiles(definition: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the profiles of an ElementDefinition.type. `url#id` stands for one element of a profile."""
+    profiles = list(definition.get("profile", ()))
+    for index, extras in enumerate(definition.get("_profile", ())[: len(profiles)]):
+        for extension in (extras or {}).get("extension", ()):
+            if extension["url"] == _PROFILE_ELEMENT:
+                profiles[index] = f"{profiles[index]}#{extension['valueString']}"
+    return tuple(profiles)
 
 
 def _binding(definition: Mapping[str, Any]) -> Binding | None:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from drivers.fhir.definitions.definitions import CORE
+from drivers.fhir.definitions.structure import type_profiles
 from drivers.fhir.packages.errors import UnreadablePackageError
 
 ELEMENTS_MAX: Final = 100_000
@@ -89,6 +90,7 @@ class SnapshotMaker:
                 if inspector is not None:
                     inspector(node.definition, node.children, change)
                 _merge(node, change)
+                self._adopt_profile_element(node, change)
         except (KeyError, TypeError, AttributeError) as error:
             raise UnreadablePackageError(
                 f"{url} is not a usable definition: missing or invalid {error}"
@@ -111,6 +113,23 @@ class SnapshotMaker:
                 children[name] = _Node({key: value for key, value in change.items() if key != "sliceName"})
             node = self._child(node, name, slice_name, change["path"])
         return node
+
+    def _adopt_profile_element(self, node: _Node, change: Definition) -> None:
+        """Copy the children of the element in another profile, if that is the profile of the element's type."""
+        types = change.get("type", ())
+        profiles = type_profiles(types[0]) if len(types) == 1 else ()
+        url, _, element_id = profiles[0].partition("#") if len(profiles) == 1 else ("", "", "")
+        if not element_id or self._find(url) is None:
+            return
+        source = self._tree(url)
+        for step in element_id.split(".")[1:]:
+            name, _, slice_name = step.partition(":")
+            source = source.children[name].slices[slice_name] if slice_name else source.children[name]
+        node.children = {name: self._copy(child) for name, child in source.children.items()} or node.children
+        _merge(
+            node,
+            {"type": [{"code": types[0]["code"]}], "constraint": source.definition.get("constraint", ())},
+        )
 
     def _child(self, parent: _Node, name: str, slice_name: str, path: str) -> _Node:
         child = parent.children.get(name)

@@ -172,6 +172,16 @@ def test_profile_of_a_primitive_type(tmp_path):
     assert errors(validator, patient(name=[{"family": "Does"}])) == ["Patient.name[0].family"]
 
 
+def test_element_of_another_profile_as_a_type(tmp_path):
+    library = profile("Patient", {"Patient.contact.gender": {"min": 1}}, url=f"{URL}-library")
+    pointer = {"url": f"{CORE}elementdefinition-profile-element", "valueString": "Patient.contact"}
+    type_ = {"code": "BackboneElement", "profile": [library["url"]], "_profile": [{"extension": [pointer]}]}
+    validator = validator_for(tmp_path, library, profile("Patient", {"Patient.contact": {"type": [type_]}}))
+    contact = {"name": {"text": "x"}}
+    assert errors(validator, patient(contact=[{**contact, "gender": "male"}])) == []
+    assert errors(validator, patient(contact=[contact])) == ["Patient.contact[0].gender"]
+
+
 def test_harmless_errors_in_a_profile_do_not_change_its_rules(tmp_path):
     sloppy = profile("Patient", {"Patient.active": {"min": 1}}, kind="complex-type", abstract="false")
     assert errors(validator_for(tmp_path, sloppy), patient()) == ["Patient.active"]
