@@ -68,7 +68,7 @@ def _measure_gateway_storing(figures: Figures, folder: Path, count: int) -> tupl
     folder.mkdir()
     port, site = free_port(), folder / "gateway.yaml"
     site.write_text(SITE.replace("PORT", str(port)))
-    with _run_gateway(site, folder, port) as subject:
+    with run_gateway(site, folder, port) as subject:
         result = _measure_image_storing(subject, port, folder, count)
         _measure_idle_connections(figures, subject, port)
         _measure_idle_associations(figures, subject, port)
@@ -147,7 +147,7 @@ def _measure_scan_periods(figures: Figures, programs: Programs, folder: Path, pl
         site = write_site_config(
             site_text, "", folder, plc=load.ports[0], port=port, devices=DEVICES, scan="100ms"
         )
-        with _run_gateway(site, folder, port) as subject:
+        with run_gateway(site, folder, port) as subject:
             wait_for("values", lambda: load.counters()["registers"] > 0, subject, load.proc)
             _send_images(port, folder, 5)
             began_ns = time.monotonic_ns()
@@ -172,7 +172,8 @@ def _measure_scan_periods(figures: Figures, programs: Programs, folder: Path, pl
 
 
 @contextmanager
-def _run_gateway(site: Path, folder: Path, port: int) -> Iterator[Proc]:
+def run_gateway(site: Path, folder: Path, port: int) -> Iterator[Proc]:
+    """Run a gateway, and wait until its DICOM source listens."""
     with running("subject", [GATEWAY, "run", site, "--state", folder / "state"], folder=folder) as subject:
 
         def is_listening() -> bool:

@@ -1,13 +1,15 @@
 """A DICOM image sender, and a storage server written as pynetdicom's documentation recommends.
 
 `python -m bench.dicom_peer send PORT FOLDER COUNT` prints the monotonic times in ns at which the first image
-was sent and the last was accepted. `python -m bench.dicom_peer store FOLDER` prints its port.
+was sent and the last was accepted. `python -m bench.dicom_peer store FOLDER` prints its port, as does
+`store-large`.
 """
 
 from __future__ import annotations
 
 import os
 import sys
+import tempfile
 import threading
 import time
 from pathlib import Path
@@ -46,10 +48,16 @@ def send_images(port: int, folder: Path, count: int) -> tuple[int, int]:
     return began_ns, ended_ns
 
 
-def run_storage_server(folder: Path) -> None:
-    """Store and sync received images in `folder` until terminated."""
+def run_storage_server(folder: Path, *, is_large: bool = False) -> None:
+    """Store and sync received images in `folder` until terminated. A large image is stored as large.dcm."""
+    if is_large:
+        _config.STORE_RECV_CHUNKED_DATASET = True
+        tempfile.tempdir = str(folder)
 
     def write_image(event: evt.Event) -> int:
+        if is_large:
+            (folder / "large.dcm").hardlink_to(event.dataset_path)
+            return 0
         path = folder / f"{event.request.AffectedSOPInstanceUID}.dcm"
         with path.open("wb") as file:
             file.write(event.encoded_dataset())
@@ -69,4 +77,4 @@ if __name__ == "__main__":
     if sys.argv[1] == "send":
         print(*send_images(int(sys.argv[2]), Path(sys.argv[3]), int(sys.argv[4])), flush=True)
     else:
-        run_storage_server(Path(sys.argv[2]))
+        run_storage_server(Path(sys.argv[2]), is_large=sys.argv[1] == "store-large")

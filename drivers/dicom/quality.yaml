@@ -12,6 +12,7 @@ as a server:
   C-FIND, C-MOVE and C-GET by patient, study, series and image, with a separate caller list: {status: done, proof: *peers}
   worklist from HL7 v2 orders, in the character set that the modality requests: {status: done, proof: &worklist [tests/drivers/dicom/worklist/test_dicom_worklist.py]}
   performed procedure steps, which update the worklist: {status: done, proof: *worklist}
+  routes by calling and called AE title and by address, also after kill -9: {status: done, proof: [tests/system/test_envelope_routes.py]}
   idle associations do not use a thread: {status: done, proof: *peers}
   storage commitment to modalities, once an archive has committed: {status: done, proof: *peers}
 
@@ -22,7 +23,9 @@ as a caller:
   versions of an object stay in order, and a rejected series does not block others: {status: done, proof: [tests/drivers/dicom/test_dicom_overtaking.py]}
   a single procedure step that gets 0213, or times out: {status: todo, why: "procedure steps stay in order: one that keeps timing out or getting 0213 blocks its queue until it is skipped"}
   an object whose converted or de-identified copy does not fit on the disk: {status: todo, why: "if a converted or de-identified copy does not fit on the disk, the queue waits until there is enough free space or the object is skipped"}
-  decompression: {status: todo, why: "compressed objects are not decompressed: they are dead-lettered if the archive does not accept their transfer syntax"}
+  decompression of RLE, JPEG, JPEG-LS and JPEG 2000 for archives that need it: {status: done, proof: [tests/drivers/dicom/test_dicom_decompression.py, tests/drivers/dicom/editing/test_dicom_edit_delivery.py]}
+  decompression of other syntaxes: {status: todo, why: "video, JPEG XL and one-bit images are not decompressed; High-Throughput JPEG 2000 and 12-bit JPEG are left to pydicom's decoders and are not tested"}
+  decompression for C-GET and C-MOVE: {status: todo, why: "objects that callers retrieve from the gateway are not decompressed"}
   an archive that responds extremely slowly, or never finishes a message or a search: {status: done, proof: [tests/drivers/dicom/tools/test_dicom_endless_archive.py]}
   an archive that reads an object too slowly, or reports a retrieval as pending indefinitely: {status: done, proof: [tests/drivers/dicom/child/test_dicom_transfer_deadline.py]}
   a limit on the number of objects in one retrieval: {status: todo, why: "`timeout` applies to each object, but the gateway does not disconnect an archive that keeps sending objects for one C-GET"}
@@ -47,6 +50,10 @@ attributes:
   attributes as input messages for maps, including those of large objects: {status: done, proof: [tests/drivers/dicom/test_dicom_maps.py]}
   study-to-fhir carries or lists every top-level attribute: {status: done, proof: [tests/pipeline/maps/test_nothing_dropped_from_fhir.py]}
   text with ISO 2022 escape sequences, and queries for names in any script: {status: done, proof: [tests/drivers/dicom/test_dicom_names.py]}
+  edits of every file that pydicom ships, read back by pydicom and dcmtk: {status: done, proof: [tests/drivers/dicom/editing/test_dicom_edit_structure.py]}
+  edits in sequences, of private attributes, and in every character set: {status: done, proof: [tests/drivers/dicom/editing/test_dicom_edit_steps.py]}
+  edits together with commitment, de-identification, conversion and kill -9: {status: done, proof: [tests/drivers/dicom/editing/test_dicom_edit_delivery.py]}
+  storage commitment to a modality for an edited SOP Instance UID: {status: todo, why: "the archive commits to the new UID, so the modality gets a failure report for its own"}
   attributes within sequences: {status: todo, why: "routes and maps cannot refer to attributes within sequences"}
 
 security:

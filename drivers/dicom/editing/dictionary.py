@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import importlib.util
+import re
+import sys
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -18,30 +20,32 @@ class Definition(NamedTuple):
     multiplicity: str = "1-n"
 
 
+_ENTRY: Final = re.compile(
+    r" +(?:0x|')([0-9A-F]{2}(?:xx|[0-9A-F]{2})[0-9A-F]{4})'?: \('([^']*)', '([^']*)', .*'(\w*)'\)"
+)
 _UNKNOWN: Final = Definition()
 _PRIVATE_CREATOR: Final = Definition("", "LO", "1")
 
 
 @cache
 def _definitions() -> dict[int, Definition]:
-    """Load only the table of pydicom, because importing the package takes 30 MB."""
+    """Read pydicom's table as text: importing the package, or only compiling the table, takes much memory."""
     package = importlib.util.find_spec("pydicom")
     if package is None or package.origin is None:
         raise ValueError(
             f"found no package pydicom, expected the extra dicom: {install_instructions('dicom')}"
         )
-    spec = importlib.util.spec_from_file_location("table", Path(package.origin).with_name("_dicom_dict.py"))
-    assert spec is not None and spec.loader is not None  # noqa: PT018
-    table = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(table)
-    entries = dict(table.DicomDictionary)
-    for mask, entry in table.RepeatersDictionary.items():
-        if mask[2:4] == "xx" and "x" not in mask[4:]:  # repeating groups (PS3.5, 7.6)
-            entries |= {int(mask.replace("xx", f"{group:02X}"), 16): entry for group in range(0, 32, 2)}
-    return {
-        tag: Definition(keyword if tag >> 24 not in {0x50, 0x60} or not tag >> 16 & 0xFF else "", vr, count)
-        for tag, (vr, count, _, _, keyword) in entries.items()
-    }
+    definitions = {}
+    with Path(package.origin).with_name("_dicom_dict.py").open(encoding="utf-8") as table:
+        for entry in filter(None, map(_ENTRY.match, table)):
+            digits, vr, multiplicity, keyword = entry.groups()
+            definition = Definition(keyword, sys.intern(vr), sys.intern(multiplicity))
+            definitions[int(digits.replace("xx", "00"), 16)] = definition
+            for group in range(2, 32, 2) if "xx" in digits else ():  # repeating groups (PS3.5, 7.6)
+                definitions[int(digits.replace("xx", f"{group:02X}"), 16)] = definition._replace(keyword="")
+    if not definitions:
+        raise ValueError("found a pydicom whose dictionary cannot be read, expected version 3")
+    return definitions
 
 
 @cache

@@ -157,7 +157,11 @@ def test_check_names_the_missing_extra(monkeypatch):
 
 @pytest.mark.parametrize(
     ("accepted", "is_enabled"),
-    [([IMPLICIT], True), ([IMPLICIT, JPEG_LS], True), ([IMPLICIT], False)],
+    [
+        pytest.param([IMPLICIT], True, marks=pytest.mark.long),
+        ([IMPLICIT, JPEG_LS], True),
+        ([IMPLICIT], False),
+    ],
 )
 def test_only_archives_that_need_it_get_decompressed_images(tmp_path, monkeypatch, accepted, is_enabled):
     monkeypatch.setattr(_config, "STORE_SEND_CHUNKED_DATASET", False)  # restores what Sending changes

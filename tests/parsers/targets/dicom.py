@@ -9,9 +9,10 @@ from drivers.dicom.documents import KIND
 from drivers.dicom.validation import validate
 from drivers.dicom.wire import association, dataset
 from drivers.dicom.wire.names import is_name_match
+from gateway.core.document_editing import Content
 from tests.parsers.entry import SEPARATOR, Entry, join_chunks, text
 
-COVERS = ("drivers/dicom/wire", "drivers/dicom/documents.py")
+COVERS = ("drivers/dicom/wire", "drivers/dicom/documents.py", "drivers/dicom/editing")
 START = bytes(128) + b"DICM"
 
 
@@ -48,6 +49,14 @@ def data_set(data: bytes) -> None:
     KIND.title(parsed)
 
 
+def edited(data: bytes) -> None:
+    draft = KIND.draft(Content.of(START + data))
+    draft.recode("ISO_IR 192")
+    draft.set(KIND.edit_path("PatientName.2", "write"), "Zoë", None)
+    draft.remove(KIND.edit_path("private", "remove"), None)
+    draft.finish()
+
+
 def name_match(data: bytes) -> None:
     pattern, _, name = data.partition(SEPARATOR)
     is_name_match(text(pattern), text(name))
@@ -55,6 +64,7 @@ def name_match(data: bytes) -> None:
 
 ENTRIES = [
     Entry(data_set, FILES, (ValueError,)),
+    Entry(edited, FILES, (ValueError,)),
     Entry(lambda data: validate(START + data), FILES),
     Entry(
         association.read_request,

@@ -8,7 +8,9 @@ import sys
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from pydicom.datadict import DicomDictionary
 
+from drivers.dicom.editing.dictionary import definition_of
 from drivers.dicom.editing.values import ValueCodec
 from drivers.dicom.wire.dataset import IMPLICIT
 from gateway.pipeline.edit.steps import InvalidEditError
@@ -110,6 +112,12 @@ def test_a_copied_sequence_is_independent():
 )
 def test_a_step_without_effect_keeps_the_bytes(step):
     assert edit(CT, step) == CT
+
+
+def test_the_dictionary_equals_that_of_pydicom():
+    expected = {tag: (keyword, vr, count) for tag, (vr, count, _, _, keyword) in DicomDictionary.items()}
+    assert {tag: definition_of(tag) for tag in expected} == expected
+    assert (definition_of(0x60003000).keyword, definition_of(0x60024000).vr) == ("OverlayData", "LT")
 
 
 def test_numbers_follow_the_byte_order_and_uids_are_padded_with_zero():

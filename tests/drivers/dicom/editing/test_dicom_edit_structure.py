@@ -55,10 +55,8 @@ def values(data_set):
     }
 
 
-@pytest.mark.parametrize("name", SAMPLES)
+@pytest.mark.parametrize("name", [case for case in SAMPLES if case.values != ("badVR",)])  # pydicom fails
 def test_result_equals_the_same_edit_in_pydicom(name):
-    if name == "badVR":
-        pytest.skip("pydicom cannot read its values")
     expected = parse(sample(name))
     expected.PatientID, expected.SOPInstanceUID = "NEW", "1.2.3"
     if not expected.get("RequestAttributesSequence"):
