@@ -118,7 +118,7 @@ def measure_receiving(folder: Path, plan: Plan) -> Figures:
             for name, command in commands.items()
         }
         for name, server in servers.items():
-            _wait_until_listening(ports[name], server)
+            wait_until_listening(ports[name], server)
         for _ in range(REPETITIONS):  # alternate, so that a busy machine slows all equally
             for name, server in servers.items():
                 results[name].append(_measure_server(server, ports[name], folder, plan, figures))
@@ -141,7 +141,7 @@ def measure_receiving(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _wait_until_listening(port: int, server: Proc) -> None:
+def wait_until_listening(port: int, server: Proc) -> None:
     """Wait until the server is listening."""
     deadline = time.monotonic() + READY_S
     while time.monotonic() < deadline:
@@ -190,7 +190,7 @@ def measure_polling_jitter(programs: Programs, folder: Path, plan: Plan) -> Figu
         with running(
             "gateway", [GATEWAY, "run", site, "--state", folder / "state"], folder=folder
         ) as subject:
-            _wait_until_listening(port, subject)
+            wait_until_listening(port, subject)
             wait_for("values", lambda: load.counters()["registers"] > 0, subject, load.proc)
             time.sleep(plan.settle_s)
             for _ in range(REPETITIONS):  # alternate, so that a busy machine slows both equally

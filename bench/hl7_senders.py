@@ -1,7 +1,7 @@
 """HL7 load generator: each sender has its own connection and one message in flight.
 
-`python -m bench.hl7_senders PORT SENDERS [RATE]` prints the number of acknowledged messages as JSON ten times
-a second. RATE limits the total number of messages per second.
+`python -m bench.hl7_senders PORT SENDERS [RATE [ID]]` prints the number of acknowledged messages as JSON ten
+times a second. RATE limits the total number of messages per second. The control ids start after ID.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ END = b"\x1c\r"
 REPORT_INTERVAL_S = 0.1
 
 
-def main(port: int, count: int, rate: float = 0.0) -> None:
+def main(port: int, count: int, rate: float = 0.0, last_id: float = 0) -> None:
     """Send messages until terminated. Raises `ConnectionError` if the server closes a connection."""
     senders = [socket.create_connection(("127.0.0.1", port)) for _ in range(count)]
     poll = select.epoll()
     links = {sender.fileno(): sender for sender in senders}
     in_flight: dict[int, int] = {}
     received = dict.fromkeys(links, b"")
-    number = acknowledged = mismatches = 0
+    number, acknowledged, mismatches = int(last_id), 0, 0
     for file, link in links.items():
         link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         poll.register(file, select.EPOLLIN)

@@ -5,7 +5,7 @@ A result belongs to the patient and the order that precede it, and never to any 
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Final
 
@@ -29,6 +29,7 @@ class SegmentGroups:
         self._first: Final[dict[tuple[str, int], int | None]] = {}
         self._patients: Final[list[int]] = []
         self._orders: Final[list[int]] = []  # start position of each order
+        self._annotated: list[int] | None = None  # positions of the segments that can have annotations
         has_request = True  # the current order already has its OBR
         for position, segment in enumerate(message.segments):
             name = segment[0]
@@ -51,10 +52,19 @@ class SegmentGroups:
         """Return the positions of the segments with this name in the group of segment `at`, or else in an
         enclosing group.
         """
-        for start, stop in self._spans(name, at):
-            if positions := self._between(name, start, stop):
-                return positions
-        return ()
+        indexes = self.indexes(name, at)
+        return self._positions[name][indexes.start : indexes.stop] if indexes else ()
+
+    def indexes(self, name: str, at: int, *, is_strict: bool = False) -> range:
+        """Return the segments of `all` as indexes among those with this name, without copying them.
+
+        With `is_strict`, enclosing groups are not searched.
+        """
+        positions = self._positions.get(name, ())
+        for start, stop in self._spans(name, at)[: 1 if is_strict else None]:
+            if found := range(bisect_left(positions, start), bisect_left(positions, stop)):
+                return found
+        return range(0)
 
     def first(self, name: str, at: int) -> int | None:
         """Return the position of the segment with this name that applies to segment `at`, which may be `at`
@@ -93,14 +103,12 @@ class SegmentGroups:
 
     def _end_of_attached(self, at: int) -> int:
         segments = self.message.segments
-        end = at + 1
-        while end < len(segments) and segments[end][0] in _ATTACHED | _CONTINUED:
-            end += 1
-        return end
-
-    def _between(self, name: str, start: int, stop: int) -> Sequence[int]:
-        positions = self._positions.get(name, [])
-        return positions[bisect_right(positions, start - 1) : bisect_right(positions, stop - 1)]
+        if self._annotated is None:
+            skipped = _ATTACHED | _CONTINUED
+            self._annotated = [
+                position for position, segment in enumerate(segments) if segment[0] not in skipped
+            ]
+        return _next(self._annotated, at, len(segments))
 
 
 def _last(positions: Sequence[int], at: int) -> int | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from difflib import get_close_matches
+from functools import lru_cache
 from typing import NamedTuple
 
 from drivers.fhir.editing.elements import TYPE, check_value, child_type, resource_types
@@ -44,7 +45,8 @@ def check_text(path: Path, text: str) -> None:
     raise errors[0]
 
 
-def paired(steps: Steps) -> list[Step]:
+@lru_cache(maxsize=1024)
+def paired(steps: Steps) -> tuple[Step, ...]:
     """Join each key with its index. Raises ValueError for a list in a list, which FHIR does not have."""
     result: list[Step] = []
     for step in steps:
@@ -54,7 +56,7 @@ def paired(steps: Steps) -> list[Step]:
             result[-1] = result[-1]._replace(index=step)
         else:
             raise ValueError("found two indexes in a row, expected at most one after each element")
-    return result
+    return tuple(result)
 
 
 class _Search:
@@ -66,7 +68,7 @@ class _Search:
         self._names: set[str] = set()
 
     def types(self, path: Path) -> Iterator[ValueType]:
-        scope = paired(path.scope_steps) if path.is_relative else []
+        scope = paired(path.scope_steps) if path.is_relative else ()
         steps = [*scope, *paired(path.steps)]
         for type_ in resource_types():
             yield from self._follow(type_, steps, 0, len(scope))

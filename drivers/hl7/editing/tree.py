@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -42,6 +42,7 @@ class Tree:
         # the delimiter between the parts of a place, by its depth
         self.separators: Final = [char.encode() for char in (field, repetition, component, subcomponent)]
         self._positions: Final[dict[str, list[int]]] = {}
+        self._prefixed: Final[dict[str, set[str]]] = {}
         self._groups: SegmentGroups | None = None
         self._budget = PARTS_MAX
 
@@ -51,18 +52,17 @@ class Tree:
             return () if self.segments[scope.position] is None else (scope.position,)
         is_all = path.occurrence == ALL or not (path.occurrence or path.field)
         if scope is None or path.occurrence > 0 or path.segment == "MSH":
-            positions = self._named(path.segment)
+            positions: Iterable[int] = self._named(path.segment)
         else:
-            positions = self._in_group(path.segment, scope.position)
-            if not is_all:  # the nearest one before the scope, or else the first one after it
-                positions = positions[max(0, bisect_right(positions, scope.position) - 1) :]
-        present = (position for position in positions if self.segments[position] is not None)
-        if is_all:
-            self._spend(len(positions))
-            return list(present)
-        number = path.occurrence or 1
-        self._spend(number)
-        return list(islice(present, number - 1, number))
+            positions = self._in_group(path, scope.position, is_all=is_all)
+        present = []
+        for position in positions:
+            self._spend(1)
+            if self.segments[position] is not None:
+                present.append(position)
+                if not is_all and len(present) >= path.occurrence:
+                    return (position,)
+        return present if is_all else ()
 
     def find(self, path: Path, position: int, scope: Place | None, *, creates: bool = False) -> list[Place]:
         """Return the places of a path in one segment. `creates` adds those that are missing."""
@@ -117,11 +117,16 @@ class Tree:
             )
 
     def pieces(self) -> Iterator[bytes]:
-        """Yield the bytes of the message."""
+        """Yield the bytes of the message. Raises ValueError if it could not be sent in one MLLP frame."""
         yield self.start
         for segment, end in zip(self.segments, self._ends, strict=True):
             if segment is not None:
-                yield self._join(segment, SEGMENT) if isinstance(segment, list) else segment
+                data = self._join(segment, SEGMENT) if isinstance(segment, list) else segment
+                if data.endswith(b"\x1c"):
+                    raise ValueError(
+                        "found the byte 0x1C at the end of a segment, where it would end an MLLP frame"
+                    )
+                yield data
                 yield end
         yield self._frame_end
 
@@ -174,26 +179,34 @@ class Tree:
         if name == "MSH":
             return (0,)
         if name not in self._positions:
-            prefix = name.removesuffix("*")
-            self._positions[name] = [
-                position
-                for position, candidate in enumerate(self.names)
-                if candidate == name or (prefix != name and candidate.startswith(prefix))
-            ]
+            names = self._matching(name)
+            self._positions[name] = [at for at, candidate in enumerate(self.names) if candidate in names]
         return self._positions[name]
 
-    def _in_group(self, name: str, position: int) -> Sequence[int]:
-        """Return the segments with this name that belong to the same order or patient as the given one."""
+    def _matching(self, name: str) -> Collection[str]:
+        """Return the segment names that a name or a prefix with `*` stands for."""
+        if not name.endswith("*"):
+            return (name,)
+        if name not in self._prefixed:
+            self._prefixed[name] = {candidate for candidate in self.names if candidate.startswith(name[:-1])}
+        return self._prefixed[name]
+
+    def _in_group(self, path: Path, position: int, *, is_all: bool) -> Iterator[int]:
+        """Yield the path's segments that belong to the same order or patient as the one at `position`.
+
+        If only one is wanted, start with the nearest one before it. Whole segments, which a step removes,
+        are never taken from an enclosing group.
+        """
         if self._groups is None:
             self._groups = SegmentGroups(Message(self.delimiters, self.names, "ascii"))
-        if name.endswith("*"):
-            named = self._named(name)
-            self._spend(len(named))
-            names = {self.names[at] for at in named}
-            return sorted(at for full_name in names for at in self._groups.all(full_name, position))
-        positions = self._groups.all(name, position)
-        self._spend(len(positions) // 100)  # they were only copied
-        return positions
+        for name in self._matching(path.segment):
+            self._spend(1)
+            positions = self._named(name)
+            indexes = self._groups.indexes(name, position, is_strict=path.depth == SEGMENT)
+            start = indexes.start
+            if not is_all:
+                start = max(start, bisect_right(positions, position, start, indexes.stop) - 1)
+            yield from map(positions.__getitem__, range(start, indexes.stop))
 
     def _spend(self, count: int) -> None:
         self._budget -= count

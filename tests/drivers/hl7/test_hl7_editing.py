@@ -72,6 +72,7 @@ def replace(path, pattern, text):
             "OBR NTE|0 OBX|1|ED NTE|1 NTE|2 OBX|2 NTE|3",
             "OBR NTE|0 OBX|2 NTE|3",
         ),
+        ({"each": "OBR", "remove": ["OBX", "Z*"]}, "PID OBX ZA1 OBR OBR OBX ZB1", "PID OBX ZA1 OBR OBR"),
         ({"each": "ORC", "copy": {"OBR-2": ".2"}}, "ORC||a OBR ORC||b OBR", "ORC||a OBR||a ORC||b OBR||b"),
         (
             {"each": "NTE", "when": {"OBX-1": "2"}, "remove": "."},
@@ -191,6 +192,7 @@ UNDECLARED = message("NTE|SECRETé", codec="latin-1")
         (message(r"NTE|SECRET\H\a"), replace("NTE-1", "Ta", "x"), "found formatting"),
         (message("OBX|1|TX|||a", "SECRET|||F"), {"set": {"OBX-11": "F"}}, "at the start of segment 3"),
         (message("ZA1|a", "SECRET"), {"remove": "Z*"}, "may be the rest of ZA1"),
+        (message("PID|a\x1c~b"), {"remove": "PID-1[2]"}, "would end an MLLP frame"),
         (message(PID) * 2, {"remove": "Z*"}, "found 2 messages"),
         (b"\x0b" + message() + b"\x1c\r\x0b" + message(), {"remove": "Z*"}, "after the end of an MLLP frame"),
         (b"FHS|^~\\&\r" + message(PID), {"remove": "Z*"}, "set `split: true`"),
@@ -244,6 +246,13 @@ def test_work_grows_with_the_number_of_segments_and_repetitions(monkeypatch):
     data = message("PID|||" + "~".join(["a"] * count), "OBR|7", *["OBX|1"] * count)
     steps = {"each": "OBX", "copy": {".2": "OBR-1"}}, {"each": "PID-3", "when": {".1": "a"}, "remove": "."}
     assert edit(data, *steps) == message("PID|||", "OBR|7", *["OBX|1|7"] * count)
+
+
+def test_work_grows_with_the_number_of_orders(monkeypatch):
+    count = 500
+    monkeypatch.setattr(tree, "PARTS_MAX", 20 * count)
+    steps = {"each": "OBR", "remove": "Z*"}, {"each": "NTE", "when": {"OBR-1": "1"}, "remove": "."}
+    assert edit(message(*["OBR|1", "NTE", "ZA1"] * count), *steps) == message(*["OBR|1"] * count)
 
 
 @reaches(
