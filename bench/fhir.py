@@ -177,7 +177,7 @@ def measure_mutations(folder: Path, plan: Plan) -> Figures:
         for file, verdict in zip(examples, validate_files(folder, examples), strict=True)
         if not verdict.errors and _is_valid(file)
     ]
-    files = []
+    files: list[Path] = []
     for mutant in mutants(accepted, MUTANTS if plan.window_s > 10 else MUTANTS // 10, seed=2):
         files.append(folder / f"{len(files)}.json")
         files[-1].write_bytes(mutant.data)

@@ -115,7 +115,7 @@ class SnapshotMaker:
         return node
 
     def _adopt_profile_element(self, node: _Node, change: Definition) -> None:
-        """Copy the children of the element in another profile, if that is the profile of the element's type."""
+        """Copy the children of another profile's element, if the type of this element refers to one."""
         types = change.get("type", ())
         profiles = type_profiles(types[0]) if len(types) == 1 else ()
         url, _, element_id = profiles[0].partition("#") if len(profiles) == 1 else ("", "", "")
