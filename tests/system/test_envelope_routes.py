@@ -88,7 +88,7 @@ def test_ae_titles(tmp_path: Path, make_gateway: Callable[..., Gateway]) -> None
     gateway = make_gateway(site(tmp_path, {"driver": "dicom", "listen": f"127.0.0.1:{port}"}, routes))
 
     def store(calling: str, called: str) -> None:
-        sender = ["/usr/bin/storescu", "-aet", calling, "-aec", called, "127.0.0.1", str(port), image]
+        sender = ["storescu", "-aet", calling, "-aec", called, "127.0.0.1", str(port), image]
         until(
             lambda: not subprocess.run(sender, check=False, timeout=scaled_timeout(30)).returncode, "C-STORE"
         )

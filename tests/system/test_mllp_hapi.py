@@ -56,7 +56,7 @@ def test_hapi_loses_nothing_despite_network_faults_and_kills(
 def test_hapi_over_http_at_both_ends(
     classes: Path, background: Background, make_gateway: Callable[..., Gateway], has_faults: bool
 ) -> None:
-    disturb, peers = bad_lines_and_kills(background) if has_faults else None, ("hapi-http",)
+    disturb, peers = bad_lines_and_kills(background) if has_faults else None, ("hapi-http-a", "hapi-http-b")
     exchange(classes, background, make_gateway, disturb, sending=peers, receiving=peers, protocol="http")
 
 

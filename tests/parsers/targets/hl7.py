@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from drivers.hl7.documents import KIND
+from drivers.hl7.over_http import payload
 from drivers.hl7.validation import validate
 from drivers.hl7.wire import acks, batches, timestamps
 from drivers.hl7.wire.header import read_header, salvage_header
@@ -30,6 +31,13 @@ def acknowledge(data: bytes) -> None:
             acks.make_ack(header, code, control_id="1", time="20260101", fault=acks.ErrorDetail("no"))
 
 
+def http_body(data: bytes) -> None:
+    for codec in ("utf-8", "utf-16", "iso2022_jp_ext"):
+        if converted := payload.body_as_utf8(data, codec):
+            payload.from_utf8(converted, default="8859/1")
+    payload.to_utf8(data)
+
+
 def answer(data: bytes) -> None:
     acks.read_application_ack(data)
     acks.read_ack(data)
@@ -48,6 +56,7 @@ ENTRIES = [
     Entry(mllp, [frame_message(MESSAGES[0]) + frame_message(ACK)], (RemoteProtocolError,)),
     Entry(read_header, MESSAGES, (ValueError,)),
     Entry(acknowledge, MESSAGES),
+    Entry(http_body, [data.replace(b"DOE", "DÖE".encode()) for data in MESSAGES[:3]], (ValueError,)),
     Entry(answer, [ACK], (ValueError,)),
     Entry(
         lambda data: list(batches.split_chunks(split_chunks(data))),

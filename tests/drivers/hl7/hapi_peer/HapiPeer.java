@@ -23,7 +23,7 @@ import java.util.concurrent.TimeUnit;
  * for each. LIBRARY is hapi, or hapi-enhanced, which requests both acknowledgements of enhanced mode and accepts the
  * first to arrive. Two more arguments of "send" replace MSH-9 and the fields after MSH-12. Other receivers: hapi-commit
  * responds with CA, hapi-anonymous leaves MSA-2 empty, and hapi-late rejects a message whose id ends in 0 after two
- * seconds. hapi-http sends or receives HL7 over HTTP.
+ * seconds. A name that starts with hapi-http sends or receives HL7 over HTTP.
  */
 public class HapiPeer {
   static final int WAIT_MS = 1000;
@@ -31,7 +31,7 @@ public class HapiPeer {
   public static void main(String[] arguments) throws Exception {
     DefaultHapiContext context = new DefaultHapiContext();
     int port = Integer.parseInt(arguments[2]);
-    if (arguments[1].equals("hapi-http")) {
+    if (arguments[1].startsWith("hapi-http")) {
       ServerRoleEnum role = arguments[0].equals("receive") ? ServerRoleEnum.SERVER : ServerRoleEnum.CLIENT;
       context.setLowerLayerProtocol(new Hl7OverHttpLowerLayerProtocol(role));
     }
