@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import BeforeValidator, Field
@@ -109,6 +109,14 @@ class Hl7Source(TlsKeys, SourceModel):
         description="The gateway cannot return the response to a query (QRY, QBP and others). refuse: "
         "respond with AR. accept: store, acknowledge and route it like any other message.",
     )
+
+    def completion(self) -> Callable[[bytes], bytes] | None:
+        """Return the function that writes `character_set` into a message that specifies none."""
+        from drivers.hl7.frames import with_default_character_set
+        from drivers.hl7.wire.header import read_header
+
+        name = self.character_set
+        return (lambda data: with_default_character_set(data, read_header(data), name)) if name else None
 
     def place(self) -> str | None:
         return f"{self.protocol} {self.listen}" if self.listen.port else None

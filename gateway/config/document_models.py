@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Annotated, ClassVar, Final, Generic, Literal, NamedTuple, TypeVar
 
 import msgspec
@@ -78,6 +78,13 @@ class SourceModel(RouteEndpoint):
     def envelope(self) -> Mapping[str, str | None]:
         """Return the envelope paths that this source can fill, each with its value if that is fixed."""
         return {SENDER_ADDRESS: None}
+
+    def completion(self) -> Callable[[bytes], bytes] | None:
+        """Return the function with which this source completes a document before storing it, if any.
+
+        Previews apply it to example files. It may raise `ValueError`.
+        """
+        return None
 
 
 class DestinationModel(RouteEndpoint):

@@ -12,7 +12,7 @@ from gateway.core.document_editing import Content
 # Limit (Documents): Fields of a document that the preview of an edit compares.
 # Beyond: The preview shows whether the edit applies, but not the changed fields.
 OUTLINE_FIELDS_MAX: Final = 200_000
-# Limit (Documents): Size of a document that the preview of an edit compares, without DICOM pixel data.
+# Limit (Documents): Size of a document that the preview of an edit compares, without pixel data.
 # Beyond: The preview shows whether the edit applies, but not the changed fields.
 OUTLINE_BYTES_MAX: Final = 64 << 20
 
@@ -29,7 +29,7 @@ class OutlineNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 @runtime_checkable
 class OutlinedKind(Protocol):
-    """A `DocumentKind` that lists all fields of a document. Kinds that use JSON need not implement it."""
+    """A `DocumentKind` that lists all fields of a document. JSON and XML are listed without it."""
 
     def outline(self, content: Content) -> tuple[OutlineNode, ...]:
         """Return the top-level nodes. Different values have different texts. May block. Raises ValueError."""

@@ -139,6 +139,21 @@ def test_json_names_changes_and_edits_without_effect(site):
         )
 
 
+def test_resource_in_xml_is_compared_by_element(site):
+    (site / "p.xml").write_text('<Patient xmlns="http://hl7.org/fhir"><gender value="male"/></Patient>')
+    assert preview("p.xml", "--for", "ehr").endswith("1 field changed\n  gender\n    - male\n    + female\n")
+    before = b'<P><name><given value="a"/><given value="b"/></name><extension url="u"/></P>'
+    after = b'<P><name><given value="b"/></name><extension url="v"/></P>'
+    assert changes(JSON, before, after) == [("name.given[0]", "a", None), ("extension.url", "u", "v")]
+
+
+def test_character_set_of_the_source_applies_to_a_file(site):
+    config = site / "gateway.yaml"
+    config.write_text(config.read_text().replace("driver: hl7,", "driver: hl7, character_set: 8859/5,"))
+    (site / "a.hl7").write_bytes(message([HEADER]) + "ZPI|Жук\r".encode("iso8859-5"))
+    assert preview("a.hl7").endswith("  ZPI-1\n    - Жук\n")
+
+
 def test_control_characters_are_shown_escaped(site):
     (site / "a.hl7").write_bytes(message(LINES).replace(b"ZPI|x", b"ZPI|\x07x"))
     assert "    - \\x07x\n" in preview("a.hl7")

@@ -61,7 +61,8 @@ def preview_file(
         documents = files.split_file(whole, model, previewer.kind_of(source))
         if output is not None and len(documents) > 1:
             raise click.UsageError(f"found {len(documents)} documents in {file}, expected one for --output")
-        for number, content in enumerate(documents, 1):
+        for number, received in enumerate(documents, 1):
+            content = files.as_stored(received, model)
             title = f"{file}, document {number}" if len(documents) > 1 else str(file)
             outputs = previewer.outputs(model.type, content, source=source, fields=fields)
             outputs = {name: result for name, result in outputs.items() if destination in {None, name}}

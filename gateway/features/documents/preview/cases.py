@@ -14,8 +14,9 @@ from gateway.core.document import BinaryKind, DocumentKind
 from gateway.core.document_editing import Content, EditableKind
 from gateway.core.errors import StorageError
 from gateway.core.formatting import first_few
+from gateway.core.poison import isolated
 from gateway.features.documents.preview.changes import changed_fields, outline, shortened
-from gateway.features.documents.preview.files import choose_source, default_envelope, file_content
+from gateway.features.documents.preview.files import as_stored, choose_source, default_envelope, file_content
 from gateway.features.documents.preview.outputs import Output, Previewer, read_head
 from gateway.pipeline.maps.difference import Difference, to_text
 from gateway.pipeline.plan.document_kinds import DocumentKinds
@@ -34,7 +35,8 @@ class EditCases:
     def run(self, case: EditCase, folder: Path) -> Sequence[Difference]:
         """Run a case whose file is in `folder`, and return how the result differs from the expected one."""
         try:
-            return list(self._run(case, folder))
+            with isolated(ValueError, StorageError):
+                return list(self._run(case, folder))
         except (ValueError, StorageError) as error:
             return [Difference(case.to, "a valid test case", str(error))]
 
@@ -58,6 +60,7 @@ class EditCases:
         source, content = self._input(case, folder)
         model = section.sources[source].model
         envelope = default_envelope(model) | case.envelope
+        content = as_stored(content, model)
         try:
             outputs = previewer.outputs(model.type, content, source=source, fields=envelope)
         except ValueError as error:

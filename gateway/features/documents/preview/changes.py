@@ -17,6 +17,7 @@ from gateway.core.document import DocumentKind
 from gateway.core.document_editing import Content
 from gateway.core.document_outline import OutlinedKind, OutlineNode, check_outline_size
 from gateway.features.documents.api import FieldChange
+from gateway.features.documents.preview.xml_outline import is_xml, outline_xml
 from gateway.features.documents.readable import FIELD_CHARACTERS_MAX
 from gateway.pipeline.translate.json_document import KIND as JSON
 
@@ -34,7 +35,10 @@ def outline(kind: DocumentKind, content: Content) -> Nodes:
     if isinstance(outlined, OutlinedKind):
         return outlined.outline(content)
     check_outline_size(size_bytes=content.size_bytes)
-    root, numbers = JSON.look(b"".join(content.chunks())).root, count(1)
+    data = b"".join(content.chunks())
+    if is_xml(data):
+        return outline_xml(data)
+    root, numbers = JSON.look(data).root, count(1)
     return [_json_node(key, key, value, numbers) for key, value in root.items()]
 
 

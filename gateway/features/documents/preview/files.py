@@ -88,6 +88,12 @@ def _can_parse(kind: DocumentKind | None, content: Content) -> bool:
     return True
 
 
+def as_stored(content: Content, source: SourceModel) -> Content:
+    """Return a document as the source would store it."""
+    complete = source.completion()
+    return content if complete is None else Content.of(complete(read_head(content, 0)))
+
+
 def default_envelope(source: SourceModel) -> dict[str, str]:
     """Return the envelope values that are the same for all documents of a source."""
     return {path: text for path, text in source.envelope().items() if text is not None}
