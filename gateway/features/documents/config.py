@@ -128,7 +128,7 @@ def read_documents(reading: Reading) -> DocumentsSpec | None:
     warn_of_missing_quality(spec, host.publish, host.root.items.get("publish"), reading.faults)
     reading.result.uplinks.update(spec.destinations)
     files = reading.result.files
-    files += [str(file) for used in spec.maps.values() for file in (used.path, *used.shared.files)]
+    files += [str(file.absolute()) for used in spec.maps.values() for file in (used.path, *used.shared.files)]
     files += [file for source in spec.sources.values() for file in source.model.files()]
     files += [file for destination in spec.destinations.values() for file in destination.model.files()]
     return spec

@@ -63,7 +63,7 @@ def _read_table(reading: Reading, lookup: Lookup, path: tuple[PathPart, ...]) ->
         found, expected = split_found_expected(error)
         reading.error(path, found, expected or "the name of a CSV file")
     else:
-        reading.result.files.append(str(file))
+        reading.result.files.append(str(file.absolute()))
         return table
     return {}
 

@@ -16,8 +16,10 @@ from gateway.config.load import check
 from gateway.core.document_paths import DocumentFilter
 from gateway.features.documents.plan import edit_lines
 from gateway.features.documents.route_overlap import are_disjoint
+from gateway.pipeline.plan.compiled import compile_site
 from tests.config.kinds import kinds
 
+ROOT = Path(__file__).parents[3]
 SITE = """
 version: 1
 gateway: {name: gw}
@@ -90,7 +92,7 @@ def test_tables_are_watched_backed_up_and_shown_in_the_plan(tmp_path):
 
 
 def test_the_examples_of_the_manual_are_valid(tmp_path):
-    manual = (Path(__file__).parents[3] / "docs" / "editing.md").read_text()
+    manual = (ROOT / "docs" / "editing.md").read_text()
     (tmp_path / "wards.csv").write_text("old,new\nA,B\n")
     (tmp_path / "tests.csv").write_text("name,local,loinc\nPulse,P,8867-4\n")
     site, *edits = re.findall(r"(?ms)^```yaml\n((?:version|edit):.*?)^```", manual)
@@ -102,3 +104,24 @@ def test_the_examples_of_the_manual_are_valid(tmp_path):
     for text in texts:
         (tmp_path / "gateway.yaml").write_text(text)
         assert check(tmp_path, kinds()).errors == ()
+
+
+def test_a_reload_notices_a_changed_table_or_map_if_the_directory_is_relative(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    table, own_map = Path("site/wards.csv"), Path("site/maps/documents/lab/own.yaml")
+    own_map.parent.mkdir(parents=True)
+    table.write_text("old,new\nA,B\n")
+    own_map.write_bytes(
+        next(ROOT.glob("translation_maps/documents/*/oru-r01-to-observation.yaml")).read_bytes()
+    )
+
+    def digests():
+        routes = "from: ward, edit: [{lookup: {PV1-3.1: wards.csv}}]", "from: ward, map: own"
+        report = check_routes(Path("site"), *routes)
+        assert report.errors == ()
+        return compile_site(report.site).files
+
+    for file, line in ((table, "C,D\n"), (own_map, "# changed\n")):
+        before = digests()
+        file.write_text(file.read_text() + line)
+        assert digests() != before, file
