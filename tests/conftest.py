@@ -20,8 +20,10 @@ from pytest_timeout import timeout_timer
 from gateway.aio.backports import patch_asyncio
 from gateway.aio.heap import YOUNG_MAX
 from tests.peers import X86_ONLY, in_ci
+from tests.search_path import prefer_system_programs
 from tests.timeouts import Deadline
 
+prefer_system_programs()
 pytest_plugins = ["tests.costs", "tests.fuzz", "tests.planted_patients", "tests.turns"]
 # These rigs contain complete tests that are shared by several storage engines.
 pytest.register_assert_rewrite("tests.cluster.storage.service_checks")

@@ -10,10 +10,13 @@ from typing import Any
 
 from pydicom.filereader import read_file_meta_info
 
+from tests.search_path import prefer_system_programs
 from tests.system.process import Gateway
 from tests.timeouts import scaled_timeout
 
 PORT, ARCHIVE = 11112, 11113
+
+prefer_system_programs()  # campaigns and benchmarks use these peers without pytest
 
 
 def site(**source: Any) -> dict[str, Any]:
