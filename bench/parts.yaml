@@ -94,8 +94,8 @@ DICOMweb:
   adds:
     documents:
       sources: {web: {driver: dicomweb, listen: "127.0.0.1:18042"}}
-      destinations: {pacs: {driver: dicomweb, url: "http://127.0.0.1:18043/dicom-web"}}
-      routes: [{from: web, to: pacs}]
+      destinations: {web-pacs: {driver: dicomweb, url: "http://127.0.0.1:18043/dicom-web"}}
+      routes: [{from: web, to: web-pacs}]
 
 # More uplinks, and servers without a client
 Sparkplug:

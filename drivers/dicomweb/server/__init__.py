@@ -1,5 +1,5 @@
 """The DICOMweb server.
 
-`source` accepts connections, `requests` authenticates and dispatches, and `store`, `search` and `retrieve`
-implement the three transactions.
+Start with `source`, which accepts connections. `requests` authenticates and dispatches, and `store`, `search`
+and `retrieve` implement the three transactions.
 """

@@ -1,4 +1,4 @@
 """The commands of the DICOMweb driver.
 
-A running gateway does not import them.
+Start with `commands`. A running gateway does not import them.
 """

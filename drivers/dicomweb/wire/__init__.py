@@ -1,4 +1,4 @@
 """The message formats of DICOMweb, without I/O.
 
-Media types, multipart bodies and the response to a store request.
+Start with `multipart`. `media` negotiates representations, and `store_response` has the outcome of storing.
 """

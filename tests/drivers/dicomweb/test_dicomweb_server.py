@@ -62,12 +62,23 @@ def test_dicomweb_client_stores_searches_and_retrieves(site) -> None:
     assert len(viewer.search_for_instances("1.2.1", limit=2, get_remaining=True)) == 3
     assert viewer.retrieve_study("1.2.1") == sent
     assert viewer.retrieve_instance("1.2.1", "1.2.1.2", "1.2.1.2.1") == sent[2]
-    assert viewer.retrieve_instance_frames("1.2.1", "1.2.1.1", "1.2.1.1.1", [1]) == [sent[0].PixelData]
-    metadata = viewer.retrieve_series_metadata("1.2.1", "1.2.1.1")
-    assert values(metadata, INSTANCE) == ["1.2.1.1.1", "1.2.1.1.2"]
+
+
+@pytest.mark.long
+@pytest.mark.interop
+def test_dicomweb_client_retrieves_frames_metadata_and_bulk_data(site) -> None:
+    require("dicomweb-client")
+    from dicomweb_client import DICOMwebClient
+
+    viewer = DICOMwebClient(site.url, headers={"Authorization": f"Bearer {VIEWER}"})
+    pixels = dcmread(IMAGE).PixelData
+    site.store(image(10), image(10, 1, 2))
+    assert viewer.retrieve_instance_frames("1.2.10", "1.2.10.1", "1.2.10.1.1", [1]) == [pixels]
+    metadata = viewer.retrieve_series_metadata("1.2.10", "1.2.10.1")
+    assert values(metadata, INSTANCE) == ["1.2.10.1.1", "1.2.10.1.2"]
     url = metadata[0]["7FE00010"]["BulkDataURI"]
     assert url.startswith(site.url)
-    assert viewer.retrieve_bulkdata(url) == [sent[0].PixelData]
+    assert viewer.retrieve_bulkdata(url) == [pixels]
 
 
 def test_objects_are_forwarded_unchanged_and_duplicates_only_once(site) -> None:
@@ -195,6 +206,7 @@ def test_reads_and_searches_are_audited_before_the_response(site) -> None:
     assert records[1]["id"]
 
 
+@pytest.mark.long
 def test_implicit_vr_is_converted_unless_the_stored_syntax_is_requested(site) -> None:
     data, path = sample("MR_small_implicit.dcm")
     site.store(data)
@@ -205,6 +217,7 @@ def test_implicit_vr_is_converted_unless_the_stored_syntax_is_requested(site) ->
     assert site.get(path, Accept="image/jpeg").status == 406
 
 
+@pytest.mark.long
 def test_compressed_frames_are_served_as_stored(site) -> None:
     from pydicom.encaps import generate_frames
 
@@ -219,6 +232,7 @@ def test_compressed_frames_are_served_as_stored(site) -> None:
     assert site.get(f"{path}/frames/3").status == 404
 
 
+@pytest.mark.long
 def test_failure_after_the_first_object_leaves_the_response_incomplete(site) -> None:
     site.store(image(8), image(8, 1, 2)[:-2000])
     with pytest.raises(http.client.IncompleteRead):
