@@ -105,3 +105,5 @@ server: # sources
   transactions, patch, delete, history: {status: exempt, why: "the server exposes the data that the gateway holds, and is not a repository. These requests are rejected with a response that explains why"}
   resources delivered by routes, with their references resolved: {status: done, proof: [tests/drivers/fhir/server/test_fhir_keeping.py]}
   the audit log as AuditEvents: {status: done, proof: [tests/drivers/fhir/server/test_fhir_audit.py]}
+  edits of resources in JSON and XML change only the named elements: {status: done, proof: [tests/drivers/fhir/test_fhir_editing.py]}
+  an edit creates or copies a whole resource, or names an element that R4 does not define: {status: todo, why: "only a map can do that"}

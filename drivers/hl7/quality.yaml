@@ -78,6 +78,8 @@ transport:
   resending a message with `gateway journal replay`: {status: done, proof: *whole}
   a batch interrupted by a stop arrives complete when it is resent: {status: done, proof: [tests/system/test_mllp.py]}
   probe, simulated monitor and receiver: {status: done, proof: [tests/drivers/hl7/tools/test_hl7_tools.py]}
+  edits change only the named fields of vendor messages, and an edited control id is acknowledged: {status: done, proof: [tests/drivers/hl7/test_hl7_editing.py, tests/drivers/hl7/test_hl7_editing_vendors.py, tests/system/test_hl7_edit_acknowledged.py]}
+  an edit adds or reorders segments, or changes the delimiters: {status: todo, why: "only a map can do that"}
   mutual TLS: {status: done, proof: [tests/drivers/hl7/test_hl7_tls.py]}
   no patient data in logs, status, metrics or lists, regardless of what messages and responses contain: {status: done, proof: [tests/system/test_privacy.py]}
   several connections to one destination, each with a message in flight: {status: done, proof: [tests/features/documents/test_sender_concurrency.py, tests/drivers/hl7/test_hl7_destination.py]}

@@ -1,4 +1,4 @@
-"""The paths of edit steps in JSON and FHIR: `name[0].family`, `entry[*].fullUrl`, `tags[+]`, `.code`."""
+"""The paths of edit steps in JSON: `name[0].family`, `items[*].id`, `tags[+]`, `.code`."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ T = TypeVar("T")
 ALL: Final = -2  # `[*]`
 LAST: Final = -1  # `[-1]`
 NEW: Final = -3  # `[+]`: an item that is appended
-# Limit (Documents): Values that the edit of one JSON or FHIR document parses or visits.
+# Limit (Documents): Values that the edit of one JSON document or resource parses or visits.
 # Beyond: The document is dead-lettered.
 VISITS_MAX: Final = 3_000_000
-# Limit (Documents): Bytes that the steps of an edit write into one JSON or FHIR document.
+# Limit (Documents): Bytes that the steps of an edit write into one JSON document or resource.
 # Beyond: The document is dead-lettered.
 WRITTEN_BYTES_MAX: Final = 256 << 20
 _INDEX: Final = re.compile(r"\[(\d{1,5}|\*|\+|-1)\]", re.ASCII)
