@@ -1,4 +1,4 @@
-"""The crashes of all supervised tasks of one gateway, for the health model."""
+"""The crashes and slow stops of all supervised tasks of one gateway, for the health model."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 from collections import Counter, deque
 from collections.abc import Iterator
 from contextvars import ContextVar
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -32,6 +32,21 @@ class CrashLoop(msgspec.Struct, frozen=True, kw_only=True):
         return f'the task "{self.task}" crashes repeatedly with {self.error}; the log has the traceback'
 
 
+class SlowStop(msgspec.Struct, frozen=True, kw_only=True):
+    """A task that was cancelled and is still running after its stop timeout."""
+
+    task: str
+    parent: str
+
+    @property
+    def reason(self) -> str:
+        """The description for operators."""
+        return f'the previous task "{self.task}" is still stopping; a replacement waits until it has ended'
+
+
+TaskProblem: TypeAlias = CrashLoop | SlowStop
+
+
 class _History(msgspec.Struct):
     loop: CrashLoop
     times_ns: deque[int]
@@ -45,6 +60,7 @@ class CrashLog:
         self._clock: Final = clock
         self._recent: Final[dict[str, _History]] = {}
         self.totals: Final = Counter[str]()
+        self.slow_stops: Final[list[SlowStop]] = []
 
     @contextlib.contextmanager
     def collecting(self) -> Iterator[None]:
@@ -67,6 +83,10 @@ class CrashLog:
     def clear(self, task: str) -> None:
         """Discard the recent crashes of a task that was stopped, so that its successor starts healthy."""
         self._recent.pop(task, None)
+
+    def problems(self) -> list[TaskProblem]:
+        """Return the tasks that crash repeatedly or are slow to stop now."""
+        return [*self.loops(), *dict.fromkeys(self.slow_stops)]
 
     def loops(self) -> list[CrashLoop]:
         """Return the tasks that crash repeatedly now."""

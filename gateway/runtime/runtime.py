@@ -241,7 +241,7 @@ class Gateway:
             parts=self._parts,
             clock=self._clock,
             site=compiled.site,
-            crashes=self._crashes.loops,
+            crashes=self._crashes.problems,
         )
         loader = ConfigLoader(
             self._config,

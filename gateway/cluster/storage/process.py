@@ -292,7 +292,7 @@ class StorageProcess:
                 applications=offer.applications.status(),
                 sites=SitesState() if offer.sites is None else offer.sites.status(),
                 listeners={name: load for name, load in loads.items() if load is not None},
-                crashes=tuple([loop.reason for loop in self._crashes.loops()]),
+                crashes=tuple([problem.reason for problem in self._crashes.problems()]),
             )
             self._gateway.report_state(self._state)
             await wait_at_most(REPORT_INTERVAL_S, self._changed)

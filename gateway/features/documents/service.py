@@ -288,12 +288,14 @@ class Documents(Service[DocumentsSpec]):
             self._supervisor.spawn(f"{TASK} from {name}", source.run)
 
     async def _stop_source(self, name: str) -> None:
-        await self._supervisor.stop(f"{TASK} from {name}", timeout_s=STOP_TIMEOUT_S)
-        self._sources.pop(name).close()
+        close = self._sources[name].close
+        await self._supervisor.stop(f"{TASK} from {name}", timeout_s=STOP_TIMEOUT_S, clean_up=close)
+        del self._sources[name]
 
     async def _stop_destination(self, name: str) -> None:
-        await self._supervisor.stop(f"{TASK} to {name}", timeout_s=STOP_TIMEOUT_S)
-        self._destinations.pop(name).close()
+        close = self._destinations[name].close
+        await self._supervisor.stop(f"{TASK} to {name}", timeout_s=STOP_TIMEOUT_S, clean_up=close)
+        del self._destinations[name]
 
     def _transports(self) -> dict[str, DocumentDestination]:
         return {name: destination.transport for name, destination in self._destinations.items()}

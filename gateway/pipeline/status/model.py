@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.crashes import CrashLoop
+from gateway.aio.crashes import TaskProblem
 from gateway.core.clock import Clock
 from gateway.core.components import Component, ComponentKind, ComponentState
 from gateway.core.service import Part
@@ -38,7 +38,7 @@ class HealthModel:
         self,
         *,
         parts: Callable[[], Iterable[tuple[str, Part]]],
-        crashes: Callable[[], Sequence[CrashLoop]],
+        crashes: Callable[[], Sequence[TaskProblem]],
         clock: Clock,
     ) -> None:
         self._parts: Final = parts
@@ -68,9 +68,9 @@ class HealthModel:
             warnings=tuple([text for text in warnings if text not in reasons]),
         )
 
-    def _attribute_crashes(self, components: dict[str, Component]) -> dict[str, list[CrashLoop]]:
-        """Return the crash loops by component. A task that has no owner is added to `components`."""
-        crashes: dict[str, list[CrashLoop]] = {}
+    def _attribute_crashes(self, components: dict[str, Component]) -> dict[str, list[TaskProblem]]:
+        """Return the task problems by component. A task that has no owner is added to `components`."""
+        crashes: dict[str, list[TaskProblem]] = {}
         if loops := self._crashes():
             owners = {task: key for key, facts in components.items() for task in facts.tasks}
             for loop in loops:
@@ -83,7 +83,7 @@ class HealthModel:
         return crashes
 
     def _evaluate(
-        self, components: dict[str, Component], crashes: dict[str, list[CrashLoop]], now_ns: int
+        self, components: dict[str, Component], crashes: dict[str, list[TaskProblem]], now_ns: int
     ) -> dict[str, Verdict]:
         previous = self._trackers
         self._trackers = {

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.crashes import CrashLoop
+from gateway.aio.crashes import TaskProblem
 from gateway.aio.logs import extra_fields
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
@@ -67,7 +67,7 @@ class Status:
         parts: Callable[[], Mapping[str, Part]],
         clock: Clock,
         site: Site,
-        crashes: Callable[[], Sequence[CrashLoop]] = tuple,
+        crashes: Callable[[], Sequence[TaskProblem]] = tuple,
     ) -> None:
         """`parts()` returns all parts that report status, keyed by their field name in `/v1/status`."""
         self._hub = hub

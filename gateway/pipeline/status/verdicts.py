@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.crashes import CrashLoop
+from gateway.aio.crashes import CrashLoop, TaskProblem
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import Component, ComponentState
 from gateway.core.formatting import count, duration
@@ -115,7 +115,7 @@ class Tracker:
             self._fullness.observe(facts.listener, now_ns)
 
     def evaluate(
-        self, facts: Component, now_ns: int, *, crashes: Sequence[CrashLoop], waiting_for: str = ""
+        self, facts: Component, now_ns: int, *, crashes: Sequence[TaskProblem], waiting_for: str = ""
     ) -> Verdict:
         """Return the verdict on the last sample. `waiting_for` names a failed dependency."""
         state, reason = facts.state, facts.reason
@@ -151,6 +151,7 @@ class Tracker:
             )
         if facts.listener is not None and (full := self._fullness.reason(facts.listener, now_ns)):
             problems.append(full)
+        is_crashing = any(isinstance(problem, CrashLoop) for problem in crashes)
         before = self.verdict
         return Verdict(
             facts=facts,
@@ -162,7 +163,7 @@ class Tracker:
             else now_ns,
             progress_ns=self._progress_ns,
             is_stalled=is_stalled,
-            needs_restart=facts.is_vital and bool(crashes or (is_stalled and idle_ns >= 2 * facts.stall_ns)),
+            needs_restart=facts.is_vital and (is_crashing or (is_stalled and idle_ns >= 2 * facts.stall_ns)),
             waiting_for=waiting_for if facts.pending else "",
         )
 

@@ -33,7 +33,7 @@ class Plant(Part):
         self.facts = {facts.name: facts for facts in components}
         self.texts = ServiceHealth()
         self.crashes = CrashLog(self)
-        self.model = HealthModel(parts=lambda: [(name, self)], crashes=self.crashes.loops, clock=self)
+        self.model = HealthModel(parts=lambda: [(name, self)], crashes=self.crashes.problems, clock=self)
         self.last: HealthReport = self.model.report()
 
     def monotonic_ns(self) -> int:
