@@ -45,6 +45,11 @@ class MllpClient:
         return None if self._connection is None else self._connection.pump
 
     @property
+    def unreadable_bytes(self) -> int:
+        """The number of bytes on the most recent connection that were not acknowledgements."""
+        return 0 if self._connection is None else self._connection.unreadable_bytes
+
+    @property
     def is_connected(self) -> bool:
         """Whether the last connection is still open, as far as is known."""
         connection = self._connection
@@ -82,6 +87,12 @@ class Connection:
         self.session: Final = MllpSession(size_max=ACK_BYTES_MAX)
         self.pump: Pump | None = None
         self._on_ack: Final = on_ack
+        self._other_bytes = 0  # in frames that are not acknowledgements
+
+    @property
+    def unreadable_bytes(self) -> int:
+        """The number of received bytes that were not acknowledgements."""
+        return self._other_bytes + self.session.noise_bytes
 
     def link_up(self) -> None:
         """Do nothing when the connection opens."""
@@ -94,6 +105,7 @@ class Connection:
             except ValueError:
                 ack = None
             if ack is None:
+                self._other_bytes += len(message)
                 _log.warning("an HL7 receiver sent a message that is not an acknowledgement")
             else:
                 self._on_ack(ack)

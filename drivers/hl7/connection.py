@@ -84,7 +84,7 @@ class ReceiverConnection:
             return await self._send(document)
         except asyncio.CancelledError:
             exchange = self._exchange
-            if exchange is not None and exchange.id == document.id and exchange.is_accepted:
+            if exchange is not None and exchange.is_for(document) and exchange.is_accepted:
                 raise CancelledAfterStoring from None
             raise
         finally:
@@ -117,8 +117,8 @@ class ReceiverConnection:
 
     async def _send(self, document: OutgoingDocument) -> str | None:
         model, exchange = self._model, self._exchange
-        if exchange is None or exchange.id != document.id:
-            # the previous document was skipped
+        if exchange is None or not exchange.is_for(document):
+            # the previous document was skipped, or a reload has changed its content
             if exchange is not None and exchange.was_written and model.ack_mode != "none":
                 self._unfinished.add(exchange.header.control_id, exchange.copies + exchange.shares_id or 2)
                 self._committed.discard(exchange.header.control_id)
@@ -128,7 +128,11 @@ class ReceiverConnection:
                 message = prepare_for_sending(message)
             try:
                 exchange = Exchange(
-                    document.id, message, mode=model.ack_mode, accepts_empty_id=self._accepts_empty_id
+                    document.id,
+                    message,
+                    digest=document.document.digest,
+                    mode=model.ack_mode,
+                    accepts_empty_id=self._accepts_empty_id,
                 )
             except ValueError as error:
                 return str(error)
@@ -194,6 +198,7 @@ class ReceiverConnection:
         if trusts_silence and not was_connected:
             await self._connect_and_wait()
         pump = await self._client.send(exchange.message)
+        unreadable_bytes = self._client.unreadable_bytes
         exchange.copies += 1
         if not exchange.was_written:
             self._record_written(exchange)
@@ -205,6 +210,11 @@ class ReceiverConnection:
                 await exchange.wait(pump, min(SILENCE_S, self._timeout_s))
         if exchange.outcome.done() or exchange.is_stored:
             return
+        if trusts_silence and self._client.unreadable_bytes > unreadable_bytes:
+            raise LinkError(
+                f"{self._model.receiver}: found a response that is not an acknowledgement, expected one or "
+                "silence; check `host`, or set `ack_mode: none`"
+            )
         if exchange.shares_id and not pump.lost.done():  # its own acknowledgement may have been ambiguous
             await self._free_control_id(exchange.header.control_id)
         exchange.shares_id = False  # the next copy gets a new connection

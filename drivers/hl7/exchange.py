@@ -8,6 +8,7 @@ from typing import Any, Final
 from drivers.hl7.wire.acks import Ack, AckMode
 from drivers.hl7.wire.header import read_header
 from gateway.aio.pump import Pump
+from gateway.core.document_transport import OutgoingDocument
 
 _ON_SUCCESS: Final = frozenset({"AL", "SU"})  # values of MSH-15 and MSH-16 (table 0155)
 
@@ -16,10 +17,17 @@ class Exchange:
     """A message in flight, and the acknowledgements received for it."""
 
     def __init__(
-        self, id_: str, message: bytes, *, mode: AckMode = "auto", accepts_empty_id: bool = False
+        self,
+        id_: str,
+        message: bytes,
+        *,
+        digest: str = "",
+        mode: AckMode = "auto",
+        accepts_empty_id: bool = False,
     ) -> None:
         """Create the exchange. Raises ValueError if `message` is not an HL7 message."""
         self.id: Final = id_
+        self._digest: Final = digest  # of the document from which the message was prepared
         self.message: Final = message
         self.header: Final = read_header(message)
         self.copies = 0  # copies sent so far
@@ -31,10 +39,14 @@ class Exchange:
         self.is_stored = False  # the receiver sent CA, and an application acknowledgement may follow
         # an acknowledgement other than CA arrived, even if CA had decided the outcome
         self.has_final_answer = False
-        self.outcome: Final[asyncio.Future[Ack]] = asyncio.get_running_loop().create_future()
+        self.outcome: asyncio.Future[Ack] = asyncio.get_running_loop().create_future()
         self._mode: Final = mode
         self._accepts_empty_id: Final = accepts_empty_id
         self._commit: asyncio.Future[None] | None = None
+
+    def is_for(self, document: OutgoingDocument) -> bool:
+        """Return whether this is the message of the document. A reload can change a document's content."""
+        return self.id == document.id and self._digest == document.document.digest
 
     @property
     def is_ack_required(self) -> bool:
@@ -81,6 +93,11 @@ class Exchange:
         may_be_for_earlier = self.shares_id and ack.code.startswith("A")
         if may_be_for_earlier and (ack.is_positive or not self.is_stored):
             return False
+        if self.outcome.done() and self.is_accepted and not ack.is_positive:
+            follows_commit = not self.outcome.result().is_final and ack.code.startswith("A")
+            if self._mode == "commit" or (self.copies > 1 and not follows_commit):
+                return False  # CA is final, or the receiver may be rejecting a second copy as a duplicate
+            self.outcome = asyncio.get_running_loop().create_future()  # the rejection replaces the acceptance
         self.has_final_answer |= ack.is_final
         if ack.code == "CA" and self._may_follow_commit:
             self.is_stored = True

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from drivers.hl7.acceptance import MessageRejectedError, accepted_header
 from drivers.hl7.wire.acks import ERROR, Ack, ErrorDetail, read_application_ack
-from drivers.hl7.wire.batches import each_message
+from drivers.hl7.wire.batches import each_checked_message
 from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from drivers.hl7.wire.header import MessageHeader, read_header
 from drivers.hl7.wire.message import with_character_set
@@ -45,11 +45,18 @@ def inspect(
     convert: Callable[[bytes], bytes] | None = None,
 ) -> Iterator[Inspected]:
     """Yield each message of a frame. For a large frame, iterate in a worker thread."""
-    messages = each_message(frame)
+    messages = each_checked_message(frame)
     first = list(islice(messages, 2))
-    if not first or first == [frame.removeprefix(BYTE_ORDER_MARK)]:
-        first = [frame]
-    for message in chain(first, messages):
+    if not first or first == [(frame.removeprefix(BYTE_ORDER_MARK), True)]:
+        first = [(frame, True)]
+    for message, is_whole in chain(first, messages):
+        if not is_whole:
+            text = (
+                "found data before MSH, or after a batch segment or the end of an MLLP frame (0x1C), "
+                "expected only whole messages"
+            )
+            yield Inspected(b"", _header_or_default(message), fault=ErrorDetail(text, condition="100"))
+            continue
         try:
             with isolated(MessageRejectedError, ValueError):
                 converted = message if convert is None else convert(message)

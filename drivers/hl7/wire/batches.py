@@ -5,16 +5,20 @@ All searches go through the data in windows, so that no single call holds the in
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Final
 
-from drivers.hl7.wire.blocks import BLOCK_BYTES, BYTE_ORDER_MARK, before_frame_end
+from drivers.hl7.wire.blocks import BLOCK_BYTES, BYTE_ORDER_MARK, before_frame_end, segment_blocks
 from gateway.core.document import ATTACHED_BYTES_MAX, DocumentTooLargeError
 
 _HEADS: Final = (b"MSH", b"FHS", b"BHS", b"BTS", b"FTS")
 """The segments that begin or end a message, a file or a batch."""
 _HEAD_BYTES: Final = 4  # the segment name and the field separator
 _BEFORE_HEAD: Final = (b"\r", b"\n", b"\x0b", BYTE_ORDER_MARK)
+_SEGMENT: Final = re.compile(rb"(?<![^\r\n])(?![BF][HT]S)[A-Z][A-Z0-9]{2}\|")
+_NO_CONTENT: Final = re.compile(rb"(?:[\x00\t\n\r \x0b\x1a\x1c]|%b|[BF][HT]S[^\r\n]*+)*+" % BYTE_ORDER_MARK)
 
 
 def split(data: bytes) -> list[bytes]:
@@ -33,18 +37,55 @@ def each_message(data: bytes) -> Iterator[bytes]:
         yield _strip_framing(data[start:])
 
 
+def each_checked_message(data: bytes) -> Iterator[tuple[bytes, bool]]:
+    """Yield the messages that `split` returns, each with whether it is whole.
+
+    It is not if anything other than framing and batch segments follows it, or precedes the first message.
+    """
+    message, is_whole, start = None, True, None
+    for end in chain(_heads(data, 0), [len(data)]):
+        if start is not None and data.startswith(b"MSH", start):
+            if message is not None:
+                yield message, is_whole
+                is_whole = True
+            message = _strip_framing(data[start:end])
+            start += len(message)
+        start = start or 0
+        is_whole &= end - start <= BLOCK_BYTES and _NO_CONTENT.fullmatch(data, start, end) is not None
+        start = end
+    if message is not None:
+        yield message, is_whole
+
+
 def split_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the messages of a file that is read in chunks.
 
-    Raises `DocumentTooLargeError` for a huge message.
+    Raises `DocumentTooLargeError` for a huge message, and `ValueError` after the last of several messages if
+    a segment belongs to none of them. Other text between messages, as in a log, is ignored.
     """
+    count, stray_after = 0, None
+    for part, is_message in _parts(chunks):
+        message = _strip_framing(part) if is_message else b""
+        count += is_message
+        if stray_after is None and any(map(_SEGMENT.search, segment_blocks(part[len(message) :], b"\r"))):
+            stray_after = count
+        if is_message:
+            yield message
+    if count > 1 and stray_after is not None:  # a file with one message is stored whole
+        raise ValueError(
+            f"found a segment outside the messages, before message {stray_after + 1}, expected none before "
+            "MSH, after a batch segment or after the end of an MLLP frame (0x1C)"
+        )
+
+
+def _parts(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:
+    """Cut a file before each of `_HEADS`. Yield the parts, each with whether it starts with a message."""
     buffer, searched, is_message = bytearray(), 0, False
     for chunk in chunks:
         buffer += chunk
         start = 0
         for head in _heads(buffer, searched):
-            if is_message:
-                yield _strip_framing(bytes(buffer[start:head]))
+            yield bytes(buffer[start:head]), is_message
             start, is_message = head, buffer.startswith(b"MSH", head)
         del buffer[:start]
         searched = max(0, len(buffer) - _HEAD_BYTES + 1)
@@ -52,8 +93,7 @@ def split_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
             raise DocumentTooLargeError(
                 f"found a message of more than {ATTACHED_BYTES_MAX} bytes, which is the limit for `split`"
             )
-    if is_message:
-        yield _strip_framing(bytes(buffer))
+    yield bytes(buffer), is_message
 
 
 def _strip_framing(message: bytes) -> bytes:
