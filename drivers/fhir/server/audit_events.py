@@ -160,7 +160,7 @@ def audit_event(line: bytes) -> dict[str, Any]:
         event["type"] = {"system": REST, "code": "rest", "display": "RESTful Operation"}
         event["subtype"] = [{"system": INTERACTION, "code": audit_action}]
     event |= {"action": action, "recorded": record["time"], "outcome": "0"}
-    if audit_action == "refused" or record.get("outcome") == "failed":
+    if audit_action in {"refused", "denied"} or record.get("outcome") == "failed":
         event["outcome"] = "4"
     if reason := record.get("reason") or record.get("why"):
         event["outcomeDesc"] = reason

@@ -21,6 +21,7 @@ import msgspec
 from gateway.aio.threads import Worker
 from gateway.core.clock import Clock
 from gateway.core.document import Document
+from gateway.core.document_envelope import SENDER_ADDRESS
 from gateway.core.errors import StorageError, StorageFull
 from gateway.core.formatting import rfc3339
 from gateway.disk.audit.series import Series
@@ -72,9 +73,9 @@ class AuditTrail:
             last = _last_audited_position(chain(reversed(newest), self._series.older_lines()))
             for stored in service.documents(after=last) if last else ():
                 if stored.origin is None:
-                    self._add_received(
-                        stored.position, stored.document, source=stored.source, label=stored.label
-                    )
+                    fields = {"source": stored.source, "label": stored.label}
+                    sender = stored.fields.get(SENDER_ADDRESS, "")
+                    self._add_received(stored.position, stored.document, **fields, sender=sender)
             self._add("started", id=id_text(end))
 
         await worker.run(catch_up)
