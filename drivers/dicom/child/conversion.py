@@ -38,9 +38,10 @@ class ConversionError(Exception):
     """The object cannot be converted. The message contains no patient data."""
 
 
-def write_converted(source: Path, target: Path, syntax: str) -> None:
+def write_converted(source: Path, target: Path, syntax: str, *, needs_pixels: bool = True) -> None:
     """Write an uncompressed object in a little endian transfer syntax: implicit, explicit or deflated.
 
+    Without `needs_pixels`, the pixel data of the copy may be wrong and must not be used.
     Blocks. Raises `ConversionError` for a malformed object, and `OSError`.
     """
     meta, start = split_dataset(source)
@@ -55,9 +56,8 @@ def write_converted(source: Path, target: Path, syntax: str) -> None:
         reader = _Reader(
             _inflate(file) if original == DEFLATED else iter(lambda: file.read(CHUNK_BYTES), b"")
         )
-        chunks = _data_set(
-            reader, _Scope(Encoding.from_syntax(original), is_target_implicit=syntax == IMPLICIT), None
-        )
+        scope = _Scope(Encoding.from_syntax(original), syntax == IMPLICIT, needs_pixels)
+        chunks = _data_set(reader, scope, None)
         out.write(bytes(PREAMBLE_BYTES) + MAGIC + header.getvalue())
         out.writelines(_deflate(chunks) if syntax == DEFLATED else chunks)
 
@@ -68,6 +68,7 @@ class _Scope:
 
     source: Encoding
     is_target_implicit: bool
+    needs_pixels: bool = True
     depth: int = 0
     bits_allocated: int = 0
     signed_or_unsigned: str = "UN"  # the VR for "US or SS", unknown before PixelRepresentation
@@ -148,7 +149,7 @@ def _value(reader: _Reader, scope: _Scope, tag: int, vr: str, length: int) -> It
     code = None if scope.source.is_little else _SWAP_TYPE_CODES.get(vr)
     if code and length % array(code).itemsize:
         raise ConversionError(f"the length of {_name(tag)} is not valid for {vr}")
-    if code and tag == _PIXEL_DATA and scope.bits_allocated > 16:
+    if code and tag == _PIXEL_DATA and scope.bits_allocated > 16 and scope.needs_pixels:
         # Some writers swap 16-bit words and others whole pixels. A wrong guess would corrupt the values.
         raise ConversionError(
             f"the byte order of big endian pixels of {scope.bits_allocated} bits is ambiguous"

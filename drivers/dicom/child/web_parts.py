@@ -67,7 +67,10 @@ class WebJobs:
         try:
             if job == "export":
                 return self._export(path, message)
-            if job == "convert" or _syntax(path) in {BIG_ENDIAN, DEFLATED}:
+            if job == "metadata" and _syntax(path) == BIG_ENDIAN:
+                write_converted(path, copy, EXPLICIT, needs_pixels=False)
+                path = copy
+            elif job == "convert" or _syntax(path) in {BIG_ENDIAN, DEFLATED}:
                 path = self._explicit(path, copy)
             return {"path": str(path)} if job == "convert" else _extract(path, message)
         except MissingPartError as error:
