@@ -11,6 +11,7 @@ from typing import Final, Protocol
 
 import msgspec
 
+from gateway.aio.closing import POLL_S
 from gateway.aio.endpoint import STOPPING
 from gateway.aio.pump import Owner, Pump, Traffic
 from gateway.aio.tcp import socket_address
@@ -18,6 +19,7 @@ from gateway.core.admission import Phase
 from gateway.core.clock import Clock
 
 _CLOSE_TIMEOUT_S: Final = 1.0
+_RESPONSE_GRACE_S: Final = 0.2  # when the listener stops, for the response to a request in progress
 _TCP_BYTES_RECEIVED: Final = struct.Struct("128xQ")  # tcpi_bytes_received of `struct tcp_info`, linux/tcp.h
 
 
@@ -156,6 +158,23 @@ class Connection:
         """Send what is queued, then close."""
         if self._pump is not None:
             await self._pump.close(STOPPING, timeout_s=_CLOSE_TIMEOUT_S)
+
+    async def stop(self) -> None:
+        """Close because the listener stops. Send the response that is due, but wait for no idle peer."""
+        pump = self._pump
+        if pump is None:
+            return
+        clock_s = asyncio.get_running_loop().time
+        deadline_s = clock_s() + _RESPONSE_GRACE_S
+        try:
+            while not (pump.lost.done() or pump.unsent_bytes) and self.phase is Phase.ANSWERING:
+                if clock_s() >= deadline_s:
+                    break
+                pump.pause_reading()  # accept no further request
+                await asyncio.wait([pump.lost], timeout=POLL_S)
+            await pump.close(STOPPING, timeout_s=_CLOSE_TIMEOUT_S, promptly=True)
+        finally:
+            pump.drop(STOPPING)  # in case this is cancelled
 
 
 class _WatchedPump(Pump):

@@ -197,7 +197,7 @@ class Listener:
                 if connection.handshake is not None:  # its task was cancelled before it started
                     connection.handshake.close()
                 self._table.remove(connection)
-            await asyncio.gather(*(connection.close() for connection in list(self.connections)))
+            await asyncio.gather(*(connection.stop() for connection in list(self.connections)))
 
     async def _bind(self) -> socket.socket:
         was_logged = False

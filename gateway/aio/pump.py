@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import fcntl
 import os
@@ -14,6 +15,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, Protocol
 
+from gateway.aio.closing import wait_flushed
 from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.ip_bytes import ip_bytes
 from gateway.aio.pacing import SLICE_NS
@@ -147,6 +149,7 @@ class Pump(Receiver):
         self._is_datagram = False
         self._drain_wait_s: Callable[[], float] = self._buffer_wait_s
         self._socket: socket.socket | None = None  # a duplicate of the transport's socket, for socket options
+        self._is_closed = False
         self._is_paused = False
         self._is_wake_due = False
         self._is_drain_due = False
@@ -205,8 +208,11 @@ class Pump(Receiver):
         self.drop(reason)
         self.connection_lost(None)  # uvloop does not call this for a connection that was only just made
 
-    async def close(self, reason: str, *, timeout_s: float) -> None:
-        """Flush the session's queued data and close. Abort if that takes longer than `timeout_s`."""
+    async def close(self, reason: str, *, timeout_s: float, promptly: bool = False) -> None:
+        """Flush the session's queued data and close. Abort if that takes longer than `timeout_s`.
+
+        With `promptly`, do not wait for a peer that has stopped reading, or for its part of the TLS shutdown.
+        """
         if self._transport is None:
             return
         self._owner.link_closing()
@@ -214,9 +220,16 @@ class Pump(Receiver):
         self._reason = self._reason or reason
         transport = self._transport
         if transport is not None:
-            transport.close()
+            if not self._is_closed:  # a second call would detach asyncio's TLS transport from its connection
+                self._is_closed = True
+                transport.close()
             try:
-                await asyncio.wait([self.lost], timeout=timeout_s)
+                if promptly and self._socket is not None and not self._is_datagram:
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(timeout_s):
+                            await wait_flushed(transport, self._socket, self.lost)
+                else:
+                    await asyncio.wait([self.lost], timeout=timeout_s)
             finally:
                 transport.abort()
             # so that the owner is notified before this returns

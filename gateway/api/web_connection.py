@@ -19,6 +19,7 @@ import h11
 import uvicorn
 from starlette.types import Scope
 
+from gateway.aio.closing import skip_close_notify
 from gateway.api.lingering_http import LingeringHttp
 from gateway.core.admission import ConnectionTable, Phase
 
@@ -106,6 +107,14 @@ class WebConnection(asyncio.Protocol):
         else:
             with contextlib.suppress(OSError):  # it is already closed
                 self._socket.shutdown(socket.SHUT_RDWR)
+
+    def finish_closing(self) -> None:
+        """If the connection is closing and has sent its data, stop waiting for the peer's TLS shutdown."""
+        transport = self._transport
+        if transport is not None and transport.is_closing():
+            with contextlib.suppress(AttributeError):  # asyncio's TLS transport after a second `close`
+                if not transport.get_write_buffer_size():
+                    skip_close_notify(self._socket)
 
     @contextlib.contextmanager
     def request(self, scope: Scope) -> Iterator[None]:

@@ -29,6 +29,7 @@ BACKLOG: Final = 1024
 REPORT_INTERVAL_S: Final = 1.0  # minimum interval between load reports of a full server
 _ACCEPTS_PER_ITERATION: Final = 8  # choosing a connection to evict takes up to a millisecond
 _EXHAUSTED_WAIT_S: Final = 0.5  # retry delay when file descriptors are exhausted
+_CLOSING_POLL_S: Final = 0.02
 _UNAVAILABLE: Final = (
     b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 )
@@ -73,6 +74,7 @@ class WebServer:
         self._load_changed: Final = load_changed
         self._report: asyncio.TimerHandle | None = None
         self._retry: asyncio.TimerHandle | None = None
+        self._closing: asyncio.TimerHandle | None = None
         self._was_full = False
         self._refused_requests = 0
         self._opening: Final[dict[asyncio.Task[None], WebConnection]] = {}
@@ -103,6 +105,8 @@ class WebServer:
         finally:
             self.stop()
             listener.close()
+            if self._closing is not None:
+                self._closing.cancel()
             await asyncio.gather(*self._opening)
 
     def stop(self) -> None:
@@ -112,11 +116,18 @@ class WebServer:
         if listener is not None:
             asyncio.get_running_loop().remove_reader(listener.fileno())
             listener.close()
+            self._finish_closing()
         for timer in (self._report, self._retry):
             if timer is not None:
                 timer.cancel()
         for connection in self._opening.values():
             connection.abort()
+
+    def _finish_closing(self) -> None:
+        """Until `serve` returns, keep idle TLS clients from delaying the connections that uvicorn closes."""
+        for connection in self.table:
+            connection.finish_closing()
+        self._closing = asyncio.get_running_loop().call_later(_CLOSING_POLL_S, self._finish_closing)
 
     def load(self) -> ListenerLoad:
         """Return the server's connection load, for the health model."""

@@ -88,10 +88,12 @@ class Tracker:
     def __init__(self, facts: Component, now_ns: int) -> None:
         self.verdict: Verdict | None = None
         self._progress = facts.progress
+        self._activity = facts.activity
         self._progress_ns = now_ns if facts.progress else None
         self._waiting_ns: int | None = None  # when it began to have pending work, or began starting
         # time of the first recovery from an outage since its last progress
         self._resumed_ns: int | None = None
+        self._active_ns = 0
         self._backlog: Final = _Backlog()
         self._fullness: Final = Fullness()
         self._failure: Component | None = None  # its last report of a failure, until it recovers
@@ -109,6 +111,8 @@ class Tracker:
             self._waiting_ns = now_ns
         elif self._failure is not None and facts.state is ComponentState.OK and self._may_resume():
             self._waiting_ns = self._resumed_ns = now_ns
+        if facts.activity and facts.activity != self._activity:
+            self._activity, self._active_ns = facts.activity, now_ns
         if not is_starting:
             self._failure = facts if facts.state.is_problem else None
         if facts.listener is not None:
@@ -121,7 +125,8 @@ class Tracker:
         state, reason = facts.state, facts.reason
         if waiting_for and self._waiting_ns is not None:
             self._waiting_ns = now_ns
-        idle_ns = 0 if self._waiting_ns is None else now_ns - max(self._waiting_ns, self._progress_ns or 0)
+        advanced_ns = max(self._progress_ns or 0, self._active_ns)
+        idle_ns = 0 if self._waiting_ns is None else now_ns - max(self._waiting_ns, advanced_ns)
         is_overdue = idle_ns >= facts.stall_ns
         is_stalled = is_overdue and state in _WORKING
         if state is ComponentState.STARTING:
