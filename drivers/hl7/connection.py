@@ -210,11 +210,7 @@ class ReceiverConnection:
                 await exchange.wait(pump, min(SILENCE_S, self._timeout_s))
         if exchange.outcome.done() or exchange.is_stored:
             return
-        if trusts_silence and self._client.unreadable_bytes > unreadable_bytes:
-            raise LinkError(
-                f"{self._model.receiver}: found a response that is not an acknowledgement, expected one or "
-                "silence; check `host`, or set `ack_mode: none`"
-            )
+        self._check_silence(unreadable_bytes, is_trusted=trusts_silence)
         if exchange.shares_id and not pump.lost.done():  # its own acknowledgement may have been ambiguous
             await self._free_control_id(exchange.header.control_id)
         exchange.shares_id = False  # the next copy gets a new connection
@@ -235,6 +231,14 @@ class ReceiverConnection:
             raise TimeoutError(
                 f"{self._model.receiver}: no acknowledgement within {self._timeout_s:g} "
                 f"s{_unmatched_hint(exchange)}"
+            )
+
+    def _check_silence(self, unreadable_bytes: int, *, is_trusted: bool) -> None:
+        """Raise LinkError if silence would mean success, but more unreadable bytes have arrived."""
+        if is_trusted and self._client.unreadable_bytes > unreadable_bytes:
+            raise LinkError(
+                f"{self._model.receiver}: found a response that is not an acknowledgement, expected one or "
+                "silence; check `host`, or set `ack_mode: none`"
             )
 
     def _record_written(self, exchange: Exchange) -> None:
