@@ -62,7 +62,7 @@ class StowDestination:
     async def send(self, document: OutgoingDocument) -> str | None:
         """Send an object to the archive. See `DocumentDestination.send`."""
         try:
-            identity = await self._thread.run(partial(_identify, document))
+            identity = await self._thread.run(partial(_identify, document.chunks))
         except ValueError as error:
             return str(error)
         if identity.sop_class == PROCEDURE_STEP:
@@ -74,7 +74,7 @@ class StowDestination:
         if self._failures.should_skip(document.id, identity.series):
             raise self._postpone(identity, document, self._last_failure)
         try:
-            rejection = await self._deliver(document)
+            rejection = await self._deliver(document, identity.instance)
         except _AmbiguousError as error:
             if self._model.refused == "hold":
                 raise
@@ -109,12 +109,12 @@ class StowDestination:
         outcome.exception()  # avoids a warning if it is never awaited
         return ConfirmationFollows(outcome)
 
-    async def _deliver(self, document: OutgoingDocument) -> str | None:
+    async def _deliver(self, document: OutgoingDocument, instance: str) -> str | None:
         """Send the object, or the copy that `deidentify` and `decompress` require."""
         model, scratch = self._model, self._scratch
         client = await self._connect()  # first, so that an outage costs no copies
         if not (model.deidentify or model.decompress):
-            return await self._post(client, document.document.size_bytes, document.chunks)
+            return await self._post(client, instance, document.document.size_bytes, document.chunks)
         job = {"job": "export", "decompress": model.decompress, "keys": model.deidentify and str(self._keys)}
         try:
             await self._thread.run(scratch.prepare)
@@ -127,7 +127,10 @@ class StowDestination:
                     raise LinkError(result["error"])
                 path = Path(result["path"])
                 size_bytes = (await self._thread.run(path.stat)).st_size
-                return await self._post(client, size_bytes, partial(file_chunks, path))
+                content = partial(file_chunks, path)
+                if model.deidentify:  # the copy has other UIDs
+                    instance = (await self._thread.run(partial(_identify, content))).instance
+                return await self._post(client, instance, size_bytes, content)
         except ProcessDiedError:  # the queue retries it a few times, then dead-letters it
             raise PoisonInputError("the DICOM process crashed while preparing this object") from None
         except OSError as error:
@@ -146,7 +149,7 @@ class StowDestination:
         return client
 
     async def _post(
-        self, client: WebClient, size_bytes: int, content: Callable[[], Iterator[bytes]]
+        self, client: WebClient, instance: str, size_bytes: int, content: Callable[[], Iterator[bytes]]
     ) -> str | None:
         boundary = secrets.token_hex(20)
         head, tail = part_head(boundary, media.DICOM), PART_TAIL + closing_delimiter(boundary)
@@ -166,13 +169,17 @@ class StowDestination:
             raise
         except (LinkError, TimeoutError) as error:
             raise _AmbiguousError(str(error)) from None
-        return self._judge(response)
+        return self._judge(response, instance)
 
-    def _judge(self, response: HttpResponse) -> str | None:
+    def _judge(self, response: HttpResponse, instance: str) -> str | None:
         """Return None if the archive has stored the object, or the reason if it never will."""
-        status, summary = response.status, summarise(response.body) or Summary(0, 0, None)
+        status, summary = response.status, summarise(response.body) or Summary((), 0, None)
         if status in {200, 202} and summary.stored and not summary.failed:
-            return None
+            if instance in summary.stored or not instance:  # a malformed UID cannot be compared
+                return None
+            raise _AmbiguousError(
+                f"{self._model.address} listed another SOP Instance UID as stored, expected the object's"
+            )
         prefix, text = f"{self._model.address} responded with", describe_status(response)
         if summary.failed or summary.reason is not None:
             text = f"{text}, {describe_failure(summary.reason)}"
@@ -191,9 +198,9 @@ class StowDestination:
         raise LinkError(f"{prefix} {text}")
 
 
-def _identify(document: OutgoingDocument) -> Identity:
+def _identify(content: Callable[[], Iterator[bytes]]) -> Identity:
     head = b""
-    for chunk in document.chunks():
+    for chunk in content():
         head += chunk
         if len(head) >= HEAD_BYTES:
             break

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import hmac
 import re
 from collections.abc import Callable, Collection, Mapping
@@ -42,6 +43,11 @@ _ERROR_FIELDS: Final = {
     405: [("Allow", "GET, POST")],
     503: [("Retry-After", "5")],
 }
+_COMMON_FIELDS: Final = (
+    ("Cache-Control", "no-store"),
+    ("X-Content-Type-Options", "nosniff"),
+    ("Accept-Ranges", "none"),
+)
 _PREFLIGHT: Final = [
     ("Access-Control-Allow-Methods", "GET, POST"),
     ("Access-Control-Allow-Headers", "Accept, Authorization, Content-Type"),
@@ -116,7 +122,7 @@ class Requests:
 
     async def _handle(self, stream: ServerStream, head: RequestHead) -> None:
         model, headers, host = self._model, head.headers, stream.connection.peer.host
-        stream.fields = [("Cache-Control", "no-store"), ("X-Content-Type-Options", "nosniff")]
+        stream.fields = _COMMON_FIELDS
         if (origin := headers.get("origin")) in model.origins:
             allowed = ("Access-Control-Allow-Origin", origin), ("Access-Control-Expose-Headers", "Warning")
             stream.fields = [*stream.fields, *allowed]
@@ -125,7 +131,12 @@ class Requests:
                 return
         elif head.method == "OPTIONS" and origin is not None:
             raise RequestError(403, "found a request from another web page, expected one of `origins`")
-        name, rights = self._authenticate(headers.get("authorization", ""))
+        try:
+            name, rights = self._authenticate(headers.get("authorization", ""))
+        except RequestError:
+            found = "unknown token" if "authorization" in headers else "no token"
+            await self._audit_denial(stream, host, f"DICOMweb request with {found}")
+            raise
         target, _, query = head.target.partition("?")
         path = unquote(target)
         matched = _PATH.fullmatch(path, len(self._root)) if path.startswith(self._root) else None
@@ -151,7 +162,11 @@ class Requests:
             raise RequestError(405, f"found another method, expected GET, or POST to {self._root}/studies")
         right = "store" if is_store else "search" if rest in _SEARCHES[depth] else "retrieve"
         if right not in rights:
-            raise RequestError(403, f"found a client that may not {right}, expected `{right}` in its `may`")
+            await self._audit_denial(exchange.stream, exchange.by, f"DICOMweb {right}")
+            reason = (
+                f"may not {right}: found the client {exchange.by}, expected one with `{right}` in its `may`"
+            )
+            raise RequestError(403, reason)
         exchange.stream.connection.mark_valid()
         if is_store:
             await self._store.handle(exchange, may_retrieve="retrieve" in rights)
@@ -169,6 +184,12 @@ class Requests:
         else:
             expected = "a study, series or instance, its metadata, or its frames from 1"
             raise RequestError(404, f"found an unsupported resource, expected {expected}")
+
+    async def _audit_denial(self, stream: ServerStream, by: str, subject: str) -> None:
+        """Record a denied request. Strangers get one record an hour, so that they cannot flush the log."""
+        if by != stream.connection.peer.host or stream.connection.is_log_due(("audit", subject)):
+            with contextlib.suppress(StorageError):  # the audit log reports it, and the denial stands
+                await self._holdings.audit.record_access("denied", by=by, resources=[subject])
 
     def _authenticate(self, authorization: str) -> tuple[str, Collection[str]]:
         """Return the client's name and rights. Raises `RequestError`."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -13,6 +13,7 @@ import msgspec
 
 from drivers.dicom.child.channel import Message
 from drivers.dicom.wire.dataset import BIG_ENDIAN, DEFLATED, IMPLICIT
+from drivers.dicom.wire.json_model import json_attribute
 from drivers.dicomweb.jobs import Jobs
 from drivers.dicomweb.scratch import Scratch, file_chunks
 from drivers.dicomweb.server.exchange import Exchange, RequestError
@@ -20,6 +21,7 @@ from drivers.dicomweb.server.holdings import Holdings
 from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire.identity import UID, resource_url
 from drivers.dicomweb.wire.multipart import PART_TAIL, closing_delimiter, part_head
+from drivers.dicomweb.wire.store_response import CANNOT_UNDERSTAND
 from gateway.core.document_transport import ArchivedContent
 
 _AUDIT_BATCH: Final = 32  # objects whose audit records are written together
@@ -31,6 +33,16 @@ class _Object(NamedTuple):
     document: str
     syntax: str
     url: str
+    uids: Sequence[str]  # of the study, series and instance
+
+
+class _UnreadableError(RequestError):
+    """An object cannot be parsed or converted."""
+
+    def __init__(self, item: _Object, reason: str) -> None:
+        super().__init__(
+            406, f"document {item.document} is available only as stored (transfer-syntax=*): {reason}"
+        )
 
 
 class _Parts:
@@ -62,7 +74,11 @@ class _Parts:
 class Retrieve:
     """Handles retrieve requests. Nothing of an object is sent before its audit record is on disk."""
 
-    def __init__(self, holdings: Holdings, scratch: Scratch, jobs: Jobs) -> None:
+    def __init__(
+        self, holdings: Holdings, scratch: Scratch, jobs: Jobs, on_failure: Callable[[str, str], None]
+    ) -> None:
+        """`on_failure` is called with the client's address and the reason for an unreadable object."""
+        self._on_failure: Final = on_failure
         self._holdings: Final = holdings
         self._scratch: Final = scratch
         self._jobs: Final = jobs
@@ -79,8 +95,14 @@ class Retrieve:
             if syntax == item.syntax:
                 await parts.add(media.DICOM, syntax, item.url, content.chunks())
                 continue
-            async with self._prepared(content, {"job": "convert"}) as (result, _):
-                await parts.add(media.DICOM, syntax, item.url, file_chunks(Path(result["path"])))
+            try:
+                async with self._prepared(item, content, {"job": "convert"}) as (result, _):
+                    await parts.add(media.DICOM, syntax, item.url, file_chunks(Path(result["path"])))
+            except _UnreadableError as error:
+                if media.select(exchange.accept, media.DICOM, [item.syntax], item.syntax) is None:
+                    raise  # the client has asked for one transfer syntax
+                self._on_failure(exchange.stream.connection.peer.host, str(error))
+                await parts.add(media.DICOM, item.syntax, item.url, content.chunks())
         await parts.end()
 
     async def metadata(self, exchange: Exchange) -> None:
@@ -89,12 +111,20 @@ class Retrieve:
             raise RequestError(406, f"found another Accept, expected {media.JSON}")
         stream = exchange.stream
         async for item, content in self._disclose(exchange, await self._find(exchange), "metadata"):
-            async with self._prepared(content, {"job": "metadata", "url": item.url}) as (_, out):
+            async with contextlib.AsyncExitStack() as stack:
+                job = self._prepared(item, content, {"job": "metadata", "url": item.url})
+                try:
+                    chunks = file_chunks((await stack.enter_async_context(job))[1])
+                except _UnreadableError as error:
+                    if "SOPInstanceUID" in exchange.uids:
+                        raise
+                    self._on_failure(stream.connection.peer.host, str(error))
+                    chunks = iter([_failure_metadata(item)])
                 separator = b"[" if stream.can_respond else b","
                 if stream.can_respond:
                     await stream.start_response(200, [("Content-Type", media.JSON)])
                 await stream.write(separator)
-                await exchange.send(self._scratch.read(file_chunks(out)))
+                await exchange.send(self._scratch.read(chunks))
         if stream.can_respond:
             raise RequestError(404, _NOT_FOUND)
         await stream.write(b"]")
@@ -110,7 +140,7 @@ class Retrieve:
 
     async def _values(self, exchange: Exchange, job: Message) -> None:
         async for item, content in self._disclose(exchange, await self._find(exchange), job["job"]):
-            async with self._prepared(content, job) as (result, out):
+            async with self._prepared(item, content, job) as (result, out):
                 values = msgspec.json.decode(await self._scratch.thread.run(out.read_bytes))
                 syntax, path = result["syntax"], Path(result["path"])
                 media_type = media.pixel_media_type(syntax)
@@ -130,7 +160,7 @@ class Retrieve:
     async def _find(self, exchange: Exchange) -> Sequence[_Object]:
         rows = await self._holdings.query(lambda index: index.locations(exchange.uids))
         return [
-            _Object(document, syntax, resource_url(exchange.base_url, *uids))
+            _Object(document, syntax, resource_url(exchange.base_url, *uids), uids)
             for document, syntax, *uids in rows
         ]
 
@@ -154,18 +184,27 @@ class Retrieve:
                     yield item, content
 
     @contextlib.asynccontextmanager
-    async def _prepared(self, content: ArchivedContent, job: Message) -> AsyncGenerator[tuple[Message, Path]]:
+    async def _prepared(
+        self, item: _Object, content: ArchivedContent, job: Message
+    ) -> AsyncGenerator[tuple[Message, Path]]:
         """Run a job of the DICOM process. Yield its result and its file `out`."""
         async with self._jobs.run(content, job) as (result, out):
             if "missing" in result:
                 raise RequestError(404, result["missing"])
             if reason := result.get("unsupported") or result.get("poison"):
-                raise RequestError(
-                    406, f"an object is available only as stored (transfer-syntax=*): {reason}"
-                )
+                raise _UnreadableError(item, reason)
             if "error" in result:
                 raise RequestError(503, result["error"])
             yield result, out
+
+
+def _failure_metadata(item: _Object) -> bytes:
+    """Return the entry of an unreadable object: its UIDs and a FailureReason."""
+    study, series, instance = (json_attribute("UI", [uid] if uid else []) for uid in item.uids)
+    failure = json_attribute("US", [CANNOT_UNDERSTAND])
+    return msgspec.json.encode(
+        {"00080018": instance, "00081197": failure, "0020000D": study, "0020000E": series}
+    )
 
 
 def _instance_form(exchange: Exchange, stored: str) -> media.Representation:

@@ -86,7 +86,7 @@ class DicomWebServer:
             model,
             credentials.secrets,
             store=store,
-            retrieve=Retrieve(holdings, scratch, jobs),
+            retrieve=Retrieve(holdings, scratch, jobs, self._record_rejection),
             holdings=holdings,
             scratch=scratch,
             port=self._port,

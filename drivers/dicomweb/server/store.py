@@ -8,13 +8,22 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from drivers.dicom.committed import record_received
+from drivers.dicom.process import COMMITTING
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from drivers.dicomweb.scratch import Scratch, file_chunks
 from drivers.dicomweb.server.exchange import Exchange, RequestError, warning_field
 from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire import store_response as response
-from drivers.dicomweb.wire.identity import HEAD_BYTES, Identity, read_identity, resource_url
+from drivers.dicomweb.wire.identity import (
+    HEAD_BYTES,
+    Identity,
+    read_identity,
+    read_whole_identity,
+    resource_url,
+)
 from drivers.dicomweb.wire.multipart import Boundary, MultipartReader
+from gateway.core.document_editing import Content
 from gateway.core.document_transport import DocumentIntake
 from gateway.core.errors import RemoteProtocolError, StorageError
 from gateway.core.poison import isolated
@@ -22,6 +31,9 @@ from gateway.core.poison import isolated
 # Limit (DICOMweb): Objects in one store request.
 # Beyond: Status 413. The earlier objects are stored.
 OBJECTS_MAX: Final = 50_000
+_KEYWORDS: Final = Identity(
+    "SOPClassUID", "StudyInstanceUID", "SeriesInstanceUID", "SOPInstanceUID", "TransferSyntaxUID"
+)
 _EXPECTED_TYPE: Final = f'{media.MULTIPART}; type="{media.DICOM}"; boundary=..., or {media.DICOM}'
 
 
@@ -41,7 +53,7 @@ class _Part:
     async def add(self, data: bytes) -> None:
         self.head += data[: HEAD_BYTES - len(self.head)]
         self.size_bytes += len(data)
-        if self.size_bytes <= self._bytes_max and not self.disk_error:
+        if self.is_kept:
             self._unwritten.append(data)
             if self.size_bytes - self._written_bytes > HEAD_BYTES:
                 await self._scratch.thread.run(self._write)
@@ -54,6 +66,11 @@ class _Part:
             self.disk_error = f"{self._path.parent}: cannot be written: {error.strerror}"
             self._path.unlink(missing_ok=True)
         self._unwritten, self._written_bytes = [], self.size_bytes
+
+    @property
+    def is_kept(self) -> bool:
+        """Whether `chunks` yields everything that was received."""
+        return self.size_bytes <= self._bytes_max and not self.disk_error
 
     def chunks(self) -> Iterator[bytes]:
         if self._written_bytes:
@@ -119,18 +136,17 @@ class Store:
 
     async def _store(self, exchange: Exchange, part: _Part) -> tuple[response.Outcome, str]:
         """Store one part. Return its outcome, and the reason if it is not stored."""
-        try:
-            identity = await self._scratch.thread.run(partial(_identify, part))
-        except ValueError as error:
-            self.refused += 1
-            return response.Outcome(failure=response.CANNOT_UNDERSTAND), str(error)
+        identity, in_head, fault = await self._scratch.thread.run(partial(_identify, part))
         outcome = partial(response.Outcome, identity.sop_class, identity.instance)
-        if rejection := self._check(identity, part, exchange.uids.get("StudyInstanceUID")):
+        study = exchange.uids.get("StudyInstanceUID")
+        if rejection := (response.CANNOT_UNDERSTAND, fault) if fault else self._check(identity, part, study):
             self.refused += 1
             return outcome(rejection[0]), rejection[1]
         try:
             if part.disk_error:
                 raise StorageError(part.disk_error)
+            record = partial(record_received, self._scratch.state / "dicom", identity.instance, part.chunks())
+            await self._scratch.thread.run(partial(record, sender="", has_archive=bool(COMMITTING)))
             await self._intake.accept(part.chunks(), sender=exchange.by, is_repetition_possible=True)
         except ValueError as error:
             return outcome(response.CANNOT_UNDERSTAND), str(error)
@@ -139,25 +155,35 @@ class Store:
             return outcome(response.OUT_OF_RESOURCES), "the gateway's storage is full or not writable"
         self.trouble = ""
         self._on_stored()
-        return outcome(url=resource_url(exchange.base_url, *identity[1:4])), ""
+        return outcome(
+            url=resource_url(exchange.base_url, *in_head[1:4])
+        ), ""  # the index reads only the head
 
     def _check(self, identity: Identity, part: _Part, study: str | None) -> tuple[int, str] | None:
         if part.size_bytes > self._bytes_max:
             reason = f"found {part.size_bytes} bytes, expected at most {self._bytes_max} (`max_object`)"
             return response.PROCESSING_FAILURE, reason
-        if not (identity.sop_class and identity.instance and identity.syntax):
-            expected = "SOPClassUID, SOPInstanceUID and TransferSyntaxUID"
-            return response.DOES_NOT_MATCH, f"found a missing or malformed UID, expected {expected}"
+        if part.disk_error:  # the UIDs may be in the lost part, and the sender can retry
+            return None
         if identity.sop_class == PROCEDURE_STEP:
             return response.CLASS_NOT_SUPPORTED, "found a procedure step, expected an object to store"
+        if missing := [keyword for keyword, uid in zip(_KEYWORDS, identity, strict=True) if not uid]:
+            return response.DOES_NOT_MATCH, f"found a missing or malformed UID, expected {', '.join(missing)}"
         if study not in {None, identity.study}:
             return response.DOES_NOT_MATCH, "found another StudyInstanceUID, expected the one in the URL"
         return None
 
 
-def _identify(part: _Part) -> Identity:
-    with isolated(ValueError):
-        return read_identity(bytes(part.head))
+def _identify(part: _Part) -> tuple[Identity, Identity, str]:
+    """Return the UIDs of a part, those in its head, and the reason if it is not a complete DICOM file."""
+    in_head = Identity("", "", "", "", "")
+    try:
+        with isolated(ValueError, OSError):
+            in_head = read_identity(bytes(part.head))
+            whole = read_whole_identity(Content(part.size_bytes, part.chunks)) if part.is_kept else None
+    except ValueError as error:
+        return in_head, in_head, str(error)
+    return whole or in_head, in_head, ""
 
 
 async def _events(exchange: Exchange) -> AsyncGenerator[bytes | Boundary]:

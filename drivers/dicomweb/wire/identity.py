@@ -5,7 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from drivers.dicom.editing.file import DicomFile, ascii_value
+from drivers.dicom.editing.streams import TRUNCATED
 from drivers.dicom.wire.dataset import TRANSFER_SYNTAX, read
+from gateway.core.document_editing import Content
 
 HEAD_BYTES: Final = 1 << 20  # as much as routes and the query index read
 UID: Final = re.compile(r"[0-9A-Za-z][0-9A-Za-z._-]{0,63}")  # some devices use more than digits and dots
@@ -27,6 +30,21 @@ def read_identity(head: bytes) -> Identity:
     data_set = read(head, below=max(_TAGS) + 1)
     elements = (data_set.elements.get(tag) for tag in _TAGS)
     texts = ("" if item is None else item.value.strip(b"\0 ").decode("latin-1") for item in elements)
+    return Identity(*(text if UID.fullmatch(text) else "" for text in texts))
+
+
+def read_whole_identity(content: Content) -> Identity | None:
+    """Read the UIDs wherever they are in a file. Blocks. Raises ValueError if the file is truncated.
+
+    Return None if it is irregular in another way, which an archive may tolerate.
+    """
+    try:
+        file = DicomFile(content)
+        texts = [*(ascii_value(file.root, tag) for tag in _TAGS[:-1]), file.syntax]
+    except ValueError as error:
+        if str(error) == TRUNCATED:
+            raise
+        return None
     return Identity(*(text if UID.fullmatch(text) else "" for text in texts))
 
 

@@ -28,7 +28,8 @@ _REASONS: Final = {
 _CLASS, _INSTANCE, _URL, _REASON = "00081150", "00081155", "00081190", "00081197"
 _FAILED, _REFERENCED, _OTHER_FAILURES = "00081198", "00081199", "0008119A"
 _XML_TOKEN: Final = re.compile(
-    rb"""\btag=["']([0-9A-Fa-f]{8})["']|<(?:\w{1,32}:)?(Item)\b|<(?:\w{1,32}:)?Value\b[^<>]{0,64}>\s{0,64}(\d{1,5})\b"""
+    rb"""\btag=["']([0-9A-Fa-f]{8})["']|<(?:\w{1,32}:)?(Item)\b"""
+    rb"|<(?:\w{1,32}:)?Value\b[^<>]{0,64}>\s{0,64}([\w.-]{1,128})"
 )
 _Attributes: TypeAlias = dict[str, dict[str, Any]]
 
@@ -43,9 +44,9 @@ class Outcome(NamedTuple):
 
 
 class Summary(NamedTuple):
-    """The numbers of stored and failed items in a response, and the first failure reason."""
+    """The UIDs of the stored instances in a response, the number of failed items, and the first reason."""
 
-    stored: int
+    stored: tuple[str, ...]
     failed: int
     reason: int | None
 
@@ -82,11 +83,13 @@ def summarise(body: bytes) -> Summary | None:
     module = module[0] if isinstance(module, list) and len(module) == 1 else module
     if not isinstance(module, dict):
         return None
-    stored = _values(module, _REFERENCED)
+    stored = (
+        str(uid).strip("\0 ") for item in _values(module, _REFERENCED) for uid in _values(item, _INSTANCE)
+    )
     failed = [*_values(module, _FAILED), *_values(module, _OTHER_FAILURES)]
     reasons = (str(value) for item in (*failed, module) for value in _values(item, _REASON))
     reason = next((int(text) for text in reasons if re.fullmatch(r"[0-9]{1,5}", text)), None)
-    return Summary(sum(map(bool, stored)), sum(map(bool, failed)), reason)
+    return Summary(tuple(stored), sum(map(bool, failed)), reason)
 
 
 def _values(item: object, tag: str) -> list[object]:
@@ -96,15 +99,17 @@ def _values(item: object, tag: str) -> list[object]:
 
 
 def _summarise_xml(body: bytes) -> Summary:
-    """Count items by the tag that precedes them. This needs no parser, and so expands no entities."""
-    stored, failed, reason, tag = 0, 0, None, ""
-    for new_tag, item, number in _XML_TOKEN.findall(body):
+    """Read items by the tag that precedes them. This needs no parser, and so expands no entities."""
+    stored, failed, reason, tag, sequence = [], 0, None, "", ""
+    for new_tag, item, value in _XML_TOKEN.findall(body):
         tag = new_tag.decode().upper() or tag
-        stored += bool(item) and tag == _REFERENCED
+        sequence = tag if tag in {_REFERENCED, _FAILED, _OTHER_FAILURES} else sequence
+        if value and (sequence, tag) == (_REFERENCED, _INSTANCE):
+            stored.append(value.decode())
         failed += bool(item) and tag in {_FAILED, _OTHER_FAILURES}
-        if number and tag == _REASON and reason is None:
-            reason = int(number)
-    return Summary(stored, failed, reason)
+        if value.isdigit() and len(value) <= 5 and tag == _REASON and reason is None:
+            reason = int(value)
+    return Summary(tuple(stored), failed, reason)
 
 
 def _module(outcomes: Sequence[Outcome]) -> _Attributes:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import zlib
 from collections.abc import Iterator
 from email.utils import formatdate
 from itertools import islice
@@ -16,6 +18,11 @@ from gateway.aio.http.client_session import HttpResponse
 from gateway.client.web_client import WebClient, WebCredentials
 from gateway.core.clock import NS_PER_S, Clock
 
+_ACKS_READ: Final = 10  # of one response; CA and AA are usual
+_GZIP_MAGIC: Final = b"\x1f\x8b"
+_GZIP_WINDOW_BITS: Final = 31
+# These statuses concern the login or the receiver's state, so every message would be rejected.
+_NOT_ABOUT_MESSAGE: Final = frozenset({401, 403, 407, 408, 429, 502, 503})
 _ADVICE: Final = {
     401: "check the login",
     403: "check the login",
@@ -46,9 +53,15 @@ def acks_in(response: HttpResponse) -> Iterator[Ack]:
 
     Some receivers send a rejection with an error status. A positive acknowledgement needs a 2xx status.
     """
+    if response.status in _NOT_ABOUT_MESSAGE:
+        return
+    body = response.body
+    if body.startswith(_GZIP_MAGIC):  # some proxies compress although the request did not ask for it
+        with contextlib.suppress(zlib.error):  # the body then has no acknowledgement
+            body = zlib.decompressobj(_GZIP_WINDOW_BITS).decompress(body, ACK_BYTES_MAX)
     codec = ContentType.parse(response.headers.get("content-type", "")).codec
-    body = (codec and body_as_utf8(response.body, codec)) or response.body
-    for message in islice(each_message(body), 2):  # CA and AA
+    body = (codec and body_as_utf8(body, codec)) or body
+    for message in islice(each_message(body), _ACKS_READ):
         try:
             ack = read_ack(message)
         except ValueError:

@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from functools import partial
 from typing import Final
 
 from drivers.hl7.config import Hl7Destination
 from drivers.hl7.exchange import Exchange
 from drivers.hl7.frames import INLINE_BYTES_MAX
-from drivers.hl7.late_acks import LateAcks, as_ambiguous, is_not_rejected, rejection_reason_of
+from drivers.hl7.late_acks import (
+    LateAcks,
+    as_ambiguous,
+    is_not_rejected,
+    is_power_of_ten,
+    rejection_reason_of,
+)
 from drivers.hl7.over_http.client import acks_in, create_client, describe_status, is_success, post
 from drivers.hl7.over_http.credentials import load_credentials
 from drivers.hl7.over_http.payload import to_utf8
@@ -29,6 +36,8 @@ from gateway.core.document_transport import (
     OutgoingDocument,
 )
 from gateway.core.errors import LinkError
+
+_log = logging.getLogger("gateway.documents")
 
 _MESSAGE_REJECTED: Final = frozenset({400, 413, 422})  # statuses that concern the message, not the connection
 _MAYBE_PROCESSED: Final = frozenset(
@@ -63,7 +72,8 @@ class HttpReceiverConnection:
         self.is_busy = True
         try:
             exchange = self._exchange
-            if exchange is None or exchange.id != document.id:
+            if exchange is None or not exchange.is_for(document):
+                self._exchange = None
                 try:
                     exchange = self._exchange = await self._prepare(document)
                 except ValueError as error:
@@ -102,7 +112,8 @@ class HttpReceiverConnection:
         is_small = document.document.data is not None and document.document.size_bytes <= INLINE_BYTES_MAX
         message = read() if is_small else await self._thread.run(read)
         # The response belongs to the request, so an empty MSA-2 is not ambiguous.
-        return Exchange(document.id, message, mode=self._model.ack_mode, accepts_empty_id=True)
+        digest, mode = document.document.digest, self._model.ack_mode
+        return Exchange(document.id, message, digest=digest, mode=mode, accepts_empty_id=True)
 
     async def _post(self, exchange: Exchange) -> str | None:
         """Post the message and record its acknowledgements.
@@ -135,6 +146,11 @@ class HttpReceiverConnection:
             raise LinkError(
                 f"{model.address}: found {response.status_text} without an acknowledgement, expected one in "
                 "the body; set `ack_mode: none` if the receiver sends none"
+            )
+        if not acks and response.body.strip() and model.ack_mode != "none":  # such as a login page
+            raise LinkError(
+                f"{model.address}: found {response.status_text} with a body that is not an acknowledgement, "
+                "expected one or an empty body; check `url`, or set `ack_mode: none`"
             )
         return None
 
@@ -194,3 +210,10 @@ class HttpReceiverConnection:
     def _count_unmatched(self, ack: Ack) -> None:
         self.unmatched_acks += 1
         self.unmatched_refusals += not ack.is_positive
+        if not ack.is_positive and is_power_of_ten(self.unmatched_refusals):
+            facts = {
+                "receiver": str(self._model.address),
+                "reason": rejection_reason_of(ack),
+                "answers": self.unmatched_refusals,
+            }
+            _log.warning("ignoring a rejection that arrived too late or matches no open message", extra=facts)

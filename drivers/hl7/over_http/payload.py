@@ -9,10 +9,12 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from drivers.hl7.editing.coding import Coding
 from drivers.hl7.editing.draft import Hl7Draft
+from drivers.hl7.editing.escapes import recoded
 from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from drivers.hl7.wire.header import read_header
-from drivers.hl7.wire.message import codec_by_name, named_codec, with_character_set
+from drivers.hl7.wire.message import Delimiters, codec_by_name, named_codec, with_character_set
 from gateway.core.document_editing import Content
 
 # The specification says x-application/hl7-v2+er7, but its reference implementation accepts only this type.
@@ -69,6 +71,7 @@ def from_utf8(message: bytes, *, default: str | None) -> bytes:
     """Convert a message from UTF-8 to the character set in its MSH-18, or else to `default`.
 
     If there is neither, or it cannot represent the text, the message stays UTF-8 and MSH-18 is set to that.
+    Raises `ValueError` without quoting the message.
     """
     content = message.removeprefix(BYTE_ORDER_MARK)
     if content.isascii():
@@ -83,7 +86,34 @@ def from_utf8(message: bytes, *, default: str | None) -> bytes:
     try:
         return content.decode().encode(codec or "ascii")
     except UnicodeEncodeError:
+        if codec not in {None, "ascii"}:
+            message = _convert_escapes(message, header.delimiters, _Utf8Text(codec))
         return with_character_set(message, header.delimiters, UTF_8)
+
+
+class _Utf8Text(Coding):
+    """The coding of a message whose text is UTF-8, but whose escape sequences refer to `codec`."""
+
+    def decode(self, data: bytes) -> str:
+        return data.decode()
+
+
+def _convert_escapes(message: bytes, delimiters: Delimiters, source: _Utf8Text) -> bytes:
+    marks, target = [f"{delimiters.escape}{code}".encode() for code in "XCM"], Coding("utf-8")
+    if not any(mark in message for mark in marks):
+        return message
+    try:
+        return b"".join(
+            recoded(content := line.rstrip(b"\r\n"), delimiters, source, target) + line[len(content) :]
+            if any(mark in line for mark in marks)
+            else line
+            for line in message.splitlines(keepends=True)
+        )
+    except ValueError:
+        raise ValueError(
+            f"found characters that {source.codec} lacks and escape sequences that cannot be converted to "
+            f"UTF-8, expected {UTF_8} in MSH-18"
+        ) from None
 
 
 def to_utf8(message: bytes) -> bytes:

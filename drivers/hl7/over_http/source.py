@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import re
 from email.utils import formatdate
 from functools import partial
 from typing import Final
@@ -17,7 +18,7 @@ from drivers.hl7.over_http.request_body import RequestBody, RequestRejectedError
 from drivers.hl7.storing import FrameStore, Receiver
 from drivers.hl7.wire.acks import ErrorDetail
 from drivers.hl7.wire.batches import each_message
-from drivers.hl7.wire.header import read_header
+from drivers.hl7.wire.header import HEADER_BYTES_MAX, read_header
 from drivers.hl7.wire.mllp import STALL_NS
 from gateway.aio.http.server_session import BadRequestError, RequestHead
 from gateway.aio.http.server_stream import ClientGoneError, ServerStream
@@ -29,6 +30,10 @@ from gateway.core.poison import isolated
 _log = logging.getLogger("gateway.documents")
 
 _EXTRA_FIELDS: Final = {405: [("Allow", "POST")], 503: [("Retry-After", "5")]}
+# A header that runs into one of the usual second segments, at or after the version (MSH-12).
+_JOINED_SEGMENTS: Final = re.compile(
+    rb"MSH(?:\|[^|\r\n]*+){10}\|[^\r\n]*?(?:EVN|MFI|MSA|NTE|OBR|OBX|ORC|PID|PV1|QPD|QRD|SCH|SFT|UAC)\|"
+)
 
 
 class ResponseAcks(PendingAcks):
@@ -178,6 +183,11 @@ def _prepare(body: bytes, content_type: ContentType) -> tuple[bytes, bool]:
     """
     converted = body_as_utf8(body, content_type.codec or "utf-8")
     data = converted or body
-    if next(each_message(data), None) is None:
+    if (first := next(each_message(data), None)) is None:
         raise RequestRejectedError(400, "found no MSH segment at the start, expected an HL7 v2 message")
+    is_one_line = all(first.find(end, 0, len(first) - 2) < 0 for end in (b"\r", b"\n"))
+    if is_one_line and _JOINED_SEGMENTS.match(first, 0, HEADER_BYTES_MAX):
+        raise RequestRejectedError(
+            400, "found segments without line ends, expected CR after each: with curl, use --data-binary"
+        )
     return data, converted is not None

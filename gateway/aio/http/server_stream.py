@@ -52,6 +52,7 @@ class ServerStream:
         self._phase = Phase.IDLE
         self._is_body_complete = True
         self._is_lost = False
+        self._is_half_closed = False  # the client sends nothing more, but may still read
 
     @property
     def can_respond(self) -> bool:
@@ -70,6 +71,8 @@ class ServerStream:
                 if not head.content_length and "transfer-encoding" not in head.headers:
                     await self.read()  # otherwise the response would close the connection
                 return head
+            if self._is_half_closed:
+                break
             self._phase = Phase.RECEIVING if self._http.buffered_bytes else Phase.IDLE
             await self._receive_more()
             if self._may_stay_idle and self._phase is Phase.IDLE:
@@ -116,13 +119,15 @@ class ServerStream:
         self._phase, self._budget_s = Phase.IDLE, LINGER_S if not self._is_body_complete else self._timeout_s
         with contextlib.suppress(ClientGoneError):
             # Closing before the client does could destroy the response (RFC 9112, 9.6).
-            while self._http.is_over and not self._is_body_complete:
+            while self._http.is_over and not self._is_body_complete and not self._is_half_closed:
                 await self._receive_more()
-            while self._http.is_over and self.connection.unsent_bytes:
+            while (self._http.is_over or self._is_half_closed) and self.connection.unsent_bytes:
                 await self._wait(poll_s=0.05)
         await self.connection.close()
 
     async def _receive_more(self) -> None:
+        if self._is_half_closed:
+            raise ClientGoneError("the client closed the connection")
         self._unparsed_bytes = 0
         self.connection.resume_reading()
         if not self._unparsed_bytes:
@@ -199,6 +204,12 @@ class ServerStream:
 
     def link_events(self, events: list[Any]) -> None:
         """Do nothing: there are no events."""
+
+    def link_half_closed(self) -> bool:
+        """Return whether a response may still be due. `nc` and scripts close their side after a request."""
+        self._is_half_closed = True
+        self._changed.set()
+        return self._phase is not Phase.IDLE or bool(self._unparsed_bytes)
 
     def link_closing(self) -> None:
         """Send nothing before closing."""

@@ -13,6 +13,7 @@ from gateway.disk.record import Position
 from gateway.features.documents.records import REFUSED, destinations_of, stream_name
 
 RECENT_MAX: Final = 10_000  # documents remembered; a duplicate of an older one is stored again
+_OBJECT_ID: Final = "SOPInstanceUID"  # the indexed field that all versions of one object share
 
 
 def _identity(document: Document, fields: Mapping[str, str]) -> str:
@@ -31,16 +32,21 @@ class Repetitions:
         self.count = 0  # duplicates detected since the start
         # (identity, stream) → (time of arrival, position), oldest first
         self._recent: dict[tuple[str, str], tuple[int, Position]] = {}
+        # object → (digest of its latest version, position since which that is the latest), oldest first
+        self._versions: Final[dict[str, tuple[str, Position]]] = {}
 
     def missing_at(
         self, document: Document, stream: str, *, fields: Mapping[str, str], within_ns: int, now_ns: int
     ) -> tuple[str, ...] | None:
         """Return the destinations that rejected or discarded a repeated document, or None if the document is
-        new.
+        new. An object that returns to an earlier version is new.
         """
         identity = _identity(document, fields)
         entry = self._recent.get((identity, stream))
         if entry is None or not 0 <= now_ns - entry[0] < within_ns:
+            return None
+        version = self._versions.get(fields.get(_OBJECT_ID, ""))
+        if version is not None and (version[0] != document.digest or entry[1] < version[1]):
             return None
         names = tuple(name for name in destinations_of(stream) if (identity, name + REFUSED) in self._recent)
         self.count += not names
@@ -58,6 +64,11 @@ class Repetitions:
         for name in names:
             self._recent.pop((identity, name + REFUSED), None)
         self._remember((identity, stream_name(names)), (document.received_ns, position))
+        if (object_id := fields.get(_OBJECT_ID)) and not any(name.endswith(REFUSED) for name in names):
+            digest, since = self._versions.pop(object_id, ("", position))
+            self._versions[object_id] = document.digest, since if digest == document.digest else position
+            if len(self._versions) > RECENT_MAX:
+                del self._versions[next(iter(self._versions))]
 
     def discard(self, name: str, is_discarded: Callable[[Position], bool]) -> None:
         """Record that a destination will never receive the records at some positions."""

@@ -23,7 +23,7 @@ from tests.declared_limits import reaches
 from tests.misbehaving_server import endless, serving
 from tests.planted_patients import NUMBER
 
-STORED = encode_json([Outcome("1.2", "1.3")])
+STORED = encode_json([Outcome("1.2", "1.3.1"), Outcome("1.2", "1.3.2")])
 
 
 def failed(reason: int, encode=encode_json) -> bytes:
@@ -78,7 +78,9 @@ def send(script, *documents: OutgoingDocument, **keys) -> list[str]:
     ("status", "body", "expected"),
     [
         (200, STORED, "delivered"),
-        (202, encode_xml([Outcome("1.2", "1.3")]), "delivered"),
+        (202, encode_xml([Outcome("1.2", "1.3.1")]), "delivered"),
+        (200, encode_json([Outcome("1.2", "1.3.11")]), "retry: .*another SOP Instance UID"),
+        (200, encode_xml([Outcome("1.3.1", "1.3.11")]), "retry: .*another SOP Instance UID"),
         (200, b"", "retry: .*did not list the object"),
         (200, b"<html>Please log in</html>", "retry: .*did not list the object"),
         (202, b"{}", "retry: .*did not list the object"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import http.client
 import io
+import re
 import socket
 from contextlib import closing
 from pathlib import Path
@@ -13,9 +14,11 @@ from xml.etree import ElementTree
 import pytest
 from pydicom import dcmread
 
+from drivers.dicom.committed import CommittedObjects
 from tests.declared_limits import reaches
 from tests.drivers.dicom.sample_image import IMAGE
 from tests.drivers.dicomweb.web_rig import MULTIPART, SCANNER, VIEWER, WebSite, image, multipart, values
+from tests.features.documents.audit_rig import lines as audit_lines
 from tests.peers import require
 from tests.planted_patients import NUMBER
 from tests.system.document_rig import PLANTED
@@ -259,3 +262,91 @@ def test_acknowledged_objects_survive_a_kill_and_defaults_disclose_nothing(tmp_p
         site.out.mkdir()
         site.start()
         until(lambda: sorted(site.delivered()) == sorted(objects), "both objects")
+
+
+def test_undone_correction_is_stored_again(site) -> None:
+    original = image(30)
+    for data in (original, image(30, PatientID="other"), original):
+        assert site.store(data).status == 200
+    assert [data for _, data in site.get("/studies/1.2.30", Accept=AS_STORED).parts()] == [original]
+
+
+def test_truncated_or_unidentified_objects_are_rejected(site) -> None:
+    whole = image(31)
+    reply = site.store(
+        whole[:-999], whole[:1001], image(31, StudyInstanceUID=""), image(31, SeriesInstanceUID="")
+    )
+    assert reply.status == 409
+    assert values(reply.json()[FAILED]["Value"], REASON) == [0xC000, 0xC000, 0xA900, 0xA900]
+    assert "ends in the middle of an attribute" in reply.headers["Warning"]
+
+
+def test_study_uid_after_much_private_data(site) -> None:
+    data_set = dcmread(io.BytesIO(image(32)))
+    data_set.private_block(0x0013, "TEST", create=True).add_new(1, "OB", bytes(1_500_000))
+    data_set.save_as(out := io.BytesIO())
+    assert site.store(out.getvalue(), path="/studies/1.2.33").status == 409
+    assert site.store(out.getvalue(), path="/studies/1.2.32").status == 200
+
+
+def test_denied_requests_are_audited(site) -> None:
+    before = len(audit_lines(site.gateway.state))
+    for token in (SCANNER, SCANNER, "wrong", "wrong"):
+        site.request("GET", "/studies", token=token)
+    records = audit_lines(site.gateway.state)
+    denied = [(line["by"], *line["resources"]) for line in records[before:] if line["did"] == "denied"]
+    assert denied[:2] == [(f"scanner at {LOOPBACK}", "DICOMweb search")] * 2
+    assert sum(line.get("resources") == ["DICOMweb request with unknown token"] for line in records) == 1
+
+
+def test_ranges_are_declared_as_unsupported(site) -> None:
+    assert site.get("/studies", Range="bytes=0-1").headers["Accept-Ranges"] == "none"
+
+
+def test_client_that_closes_its_side_gets_the_response(site) -> None:
+    data = image(34)
+    head = (
+        f"POST /dicom-web/studies HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {SCANNER}\r\n"
+        f"Content-Type: application/dicom\r\nContent-Length: {len(data)}\r\n\r\n"
+    )
+    with socket.create_connection((LOOPBACK, site.port), scaled_timeout(20)) as client:
+        client.sendall(head.encode() + data)
+        client.shutdown(socket.SHUT_WR)
+        with client.makefile("rb") as file:
+            assert file.read().startswith(b"HTTP/1.1 200 ")
+
+
+@pytest.mark.long
+def test_unreadable_object_from_another_source_does_not_break_its_study(tmp_path: Path) -> None:
+    data_set = dcmread(io.BytesIO(image(35, 1, 2)))
+    data_set.file_meta.TransferSyntaxUID = "1.2.840.10008.1.2"
+    data_set.save_as(out := io.BytesIO())
+    cut = out.getvalue()[:-999]
+    (inbox := tmp_path / "in").mkdir()
+    sources = {"files": {"driver": "folder", "type": "dicom", "path": str(inbox)}}
+    with WebSite(tmp_path, documents={"sources": sources}).running() as site:
+        site.store(image(35))
+        (inbox / "cut.dcm").write_bytes(cut)
+        until(lambda: cut in site.delivered(), "the file")
+        metadata = site.get("/studies/1.2.35/metadata").json()
+        assert values(metadata, INSTANCE) == ["1.2.35.1.1", "1.2.35.1.2"]
+        assert [entry.get(REASON) for entry in metadata] == [None, {"vr": "US", "Value": [0xC000]}]
+        assert [data for _, data in site.get("/studies/1.2.35").parts()] == [image(35), cut]
+        assert re.search(r"document \d+/\d+ is available only as stored", site.gateway.log)
+
+
+@pytest.mark.long
+def test_metadata_of_big_endian_pixels_of_32_bits(site) -> None:
+    data, path = sample("rtdose_expb.dcm")
+    site.store(data)
+    assert values(site.get(f"{path}/metadata").json(), "00280100") == [32]
+    assert site.get(f"{path}/frames/1").status == 406
+
+
+def test_a_stored_object_is_not_covered_by_the_commitment_to_another_version(site) -> None:
+    sop_class = dcmread(IMAGE).SOPClassUID
+    with closing(CommittedObjects(site.gateway.state / "dicom")) as committed:
+        committed.add("1.2.977.1.1", sop_class=sop_class, digest="earlier", archive="pacs")
+        assert not committed.failures({"1.2.977.1.1": sop_class}, sender="CT1")
+        site.store(image(977, 1, 1))
+        assert committed.failures({"1.2.977.1.1": sop_class}, sender="CT1")

@@ -73,5 +73,5 @@ def test_representation(accept, expected) -> None:
 @pytest.mark.parametrize("encode", [encode_json, encode_xml])
 def test_store_response_round_trip(encode) -> None:
     outcomes = [Outcome("1.2", "1.3", url="http://a/b&c"), Outcome("1.2", "1.4", 0xC122), Outcome(failure=1)]
-    assert summarise(encode(outcomes)) == (1, 2, 0xC122)
-    assert summarise(encode(outcomes[:1])) == (1, 0, None)
+    assert summarise(encode(outcomes)) == (("1.3",), 2, 0xC122)
+    assert summarise(encode(outcomes[:1])) == (("1.3",), 0, None)

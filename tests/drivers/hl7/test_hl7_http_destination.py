@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gzip
 from pathlib import Path
 
 import pytest
@@ -59,6 +60,8 @@ def test_requests_follow_the_specification_and_share_a_connection() -> None:
 
 
 SILENT = message(1, accept="NE", application="NE")
+ERRORS_ONLY = message(1, accept="ER", application="ER")
+CA, AE, AR = (ack(message(1), code) for code in ("CA", "AE", "AR"))
 
 
 @pytest.mark.parametrize(
@@ -79,8 +82,16 @@ SILENT = message(1, accept="NE", application="NE")
         (message(1), 401, b"DOE", "none", LinkError("check the login")),
         (message(1), 302, b"", "none", LinkError("redirects are not followed")),
         (message(1), 200, b"x" * 1_000_001, "auto", LinkError("exceeds the limit")),
+        (message(1), 200, CA + AE, "auto", "the receiver responded with AE"),
+        (message(1, accept="AL", application="NE"), 200, CA + AE, "auto", "the receiver responded with AE"),
+        (ERRORS_ONLY, 200, b"<html>DOE", "auto", LinkError("not an acknowledgement")),
+        (ERRORS_ONLY, 200, gzip.compress(AE), "auto", "the receiver responded with AE"),
+        (ERRORS_ONLY, 200, b"\r\n", "auto", None),
+        (message(1), 200, b"OK", "none", None),
+        (message(1), 401, AR, "auto", LinkError("check the login")),
+        (message(1), 503, AR, "auto", LinkError("503")),
     ],
-    ids=range(15),
+    ids=range(23),
 )
 def test_outcomes(data: bytes, status: int, body: bytes, mode: str, expected: object) -> None:
     (result,), _ = send(lambda _body: (status, body), data, ack_mode=mode)
@@ -193,5 +204,19 @@ def test_probe(tmp_path: Path, code: str, exit_code: int) -> None:
         assert (result.exit_code, result.output.splitlines()[-1][:4]) == (exit_code, f"  {code}")
         assert server.requests[0].body == message(1)
         assert "Authorization: Bearer secret" in server.requests[0].head
+
+    asyncio.run(work())
+
+
+def test_a_retry_posts_the_current_version_of_a_document() -> None:
+    old, new = message(1, rest="ZPI|1\r"), message(1)
+
+    async def work() -> None:
+        async with running_server(lambda body: (503, b"") if body == old else (200, ack(body))) as server:
+            with destination(server.url) as sender:
+                with pytest.raises(LinkError):
+                    await sender.send(outgoing(old))
+                assert await sender.send(outgoing(new)) is None
+        assert [request.body for request in server.requests] == [old, new]
 
     asyncio.run(work())

@@ -134,13 +134,14 @@ LONG = message(1, rest="NTE|" + "x" * 2000)
         (message(1), [], {"content_type": "text/plain; charset=rot13"}, 415, "charset"),
         (message(1), ["Content-Encoding: br"], {}, 415, "gzip"),
         (gzip.compress(message(1))[:-3], ["Content-Encoding: gzip"], {}, 400, "damaged"),
+        (message(1).replace(b"\r", b""), [], {}, 400, "--data-binary"),
         (b"DOE^JANE", [], {}, 400, "no MSH"),
         (b"", [], {}, 400, "no MSH"),
         (LONG, [], {}, 413, "message_max"),
         (gzip.compress(LONG), ["Content-Encoding: gzip"], {}, 413, "message_max"),
         (b"%x\r\n%s" % (len(LONG), LONG), ["Transfer-Encoding: chunked"], {}, 413, "message_max"),
     ],
-    ids=range(13),
+    ids=range(14),
 )
 def test_transport_errors_are_plain_text(body, fields, options, status, text) -> None:
     keys = {"path": "/hl7", "message_max": "1kB"}
@@ -258,5 +259,28 @@ def test_curl_over_tls_with_a_token_and_100_continue(tmp_path: Path) -> None:
             output, _ = await curl.communicate()
             assert re.search(rb"100 Continue.*200 OK.*MSA\|AA\|C1", output, re.DOTALL)
             assert source.taken == [message(1)]
+
+    asyncio.run(work())
+
+
+def test_escape_sequences_are_converted_with_the_message() -> None:
+    _, source = post((named("Ł", "8859/1") + "NTE|M\\XFC\\ller\\X0D\\\\E\\XFC\\E\\\r").encode())
+    assert source.taken == [(named("Ł", "UNICODE UTF-8") + "NTE|Müller\\X0D\\\\E\\XFC\\E\\\r").encode()]
+
+
+@pytest.mark.parametrize(("missing", "expected"), [(0, ["AA|C1", "AA|C2"]), (5, ["AA|C1"])])
+def test_a_client_that_closes_its_side_gets_its_responses(missing: int, expected: list[str]) -> None:
+    async def work() -> None:
+        async with running_source() as source:
+            reader, writer = await source.connect()
+            source.on_disk.clear()
+            data = request(message(1)) + request(message(2))
+            writer.write(data[: len(data) - missing])
+            writer.write_eof()
+            await until(lambda: source.taken)
+            await source.post(b"", start="GET /")  # meanwhile the source sees the end
+            source.on_disk.set()
+            assert codes(Message("", await reader.read())) == expected
+            assert len(source.taken) == len(expected)
 
     asyncio.run(work())

@@ -86,3 +86,10 @@ def test_a_document_waits_for_the_audit_and_is_not_sent_twice(
 
     run(tmp_path, body)
     assert (sent, audited_outcomes(tmp_path)) == (["ADT 1"], ["delivered"])
+
+
+def test_record_that_is_restored_after_a_crash_names_the_sender(tmp_path: Path) -> None:
+    run(tmp_path, lambda site: site.accept("1"))
+    assert not [line for line in lines(tmp_path) if line["did"] == "received"]
+    run(tmp_path, lambda site: site.trail.close())
+    assert [line["sender"] for line in lines(tmp_path) if line["did"] == "received"] == ["10.0.0.5"]

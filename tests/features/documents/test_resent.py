@@ -114,3 +114,12 @@ def test_every_discard_survives_a_restart() -> None:
     send(bench, "1")
     send(bench, "2")
     assert deliver(bench, "lab") == ["1", "2"]
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_object_that_returns_to_an_earlier_version_is_not_a_duplicate(is_restarted: bool) -> None:
+    bench = Bench(FaultyFileSystem(), settings=KEPT)
+    for text, uid in zip("ABXAAXB", "1121121", strict=True):
+        bench = restart(bench) if is_restarted else bench
+        bench.put(text, fields={"SOPInstanceUID": uid}, repeated_within_ns=ALWAYS_NS)
+    assert deliver(bench, "archive") == list("ABXAB")
