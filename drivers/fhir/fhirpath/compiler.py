@@ -20,10 +20,11 @@ from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import distinct, is_number
 from drivers.fhir.fhirpath.errors import EvaluationError, ExpressionError
 from drivers.fhir.fhirpath.functions import FUNCTIONS
+from drivers.fhir.fhirpath.functions.resources import resolve_strictly
 from drivers.fhir.fhirpath.functions.type_tests import as_type, is_type
 from drivers.fhir.fhirpath.limits import check_items
 from drivers.fhir.fhirpath.model import TypedValue, Types, ValueType
-from drivers.fhir.fhirpath.navigation import add_named
+from drivers.fhir.fhirpath.navigation import add_named, add_named_or_typed
 from drivers.fhir.fhirpath.operators import (
     compile_arithmetic,
     compile_comparison,
@@ -58,16 +59,18 @@ _FALSE_IF_EMPTY: Final = frozenset({"is", "startsWith", "endsWith", "contains", 
 class Compiler:
     """Compiler of FHIRPath syntax trees for the types of one set of definitions."""
 
-    def __init__(self, types: Types, *, unknown: list[str] | None = None) -> None:
+    def __init__(self, types: Types, *, unknown: list[str] | None = None, resource: Kinds = None) -> None:
         """Create a compiler. Pass the list `unknown` to compile invariants.
 
         It collects a message for each undefined element, which then evaluates to `{}`. An invariant also
         raises `UndecidableError` instead of returning `{}` if precision or units make the result
-        indeterminate.
+        indeterminate, or if the target of a reference is absent. It may name a choice element with its type,
+        such as `valueQuantity`. `resource` gives the possible types of `%resource`.
         """
         self._types: Final = types
         self._is_rule: Final = unknown is not None
         self._unknown: Final = unknown
+        self._resource_kinds: Final = resource
 
     def compile(self, node: Node, this: Kinds) -> Compiled:
         """Compile a node. `this` gives the possible types of `$this`. Raises `ExpressionError`."""
@@ -94,9 +97,9 @@ class Compiler:
             operands = [self.compile(operand, this) for operand in node.operands]
             return _union(operands) if node.operator == "|" else compiled_logic(node.operator, operands)
         if isinstance(node, TypeTest):
-            operand = self.compile(node.operand, this)
             if node.operator == "as":
-                return as_type(self._types, operand, node.type_name)
+                return as_type(self._types, self.compile(node.operand, this), node.type_name)
+            operand = self._type_test_source(node.operand, this)
             return self._false_if_empty("is", is_type(self._types, operand, node.type_name))
         if isinstance(node, Variable):
             return self._variable(node.name, this)
@@ -106,6 +109,11 @@ class Compiler:
         name, types = node.name, self._types
         source = self._source(node.source, this)
         run, kinds = source.run, _child_types(source.kinds, name)
+        add = add_named
+        if self._is_rule and not kinds and not name.islower():  # it may be a name such as valueQuantity
+            add = add_named_or_typed
+            if kinds is not None:
+                kinds = frozenset(kind.keys[name].type for kind in source.kinds or () if name in kind.keys)
         if kinds is not None and not kinds:
             named = types.find_by_name(name) if node.source is None else None
             if name in Quantity._fields and not source.kinds:
@@ -122,7 +130,7 @@ class Compiler:
             children: list[Any] = []
             for item in run(items, context):
                 if type(item) is TypedValue:
-                    add_named(types, children, item, name)
+                    add(types, children, item, name)
             if children:
                 context.timer.tick(len(children))
             return children
@@ -142,6 +150,13 @@ class Compiler:
     def _source(self, node: Node | None, this: Kinds) -> Compiled:
         return Compiled(lambda items, _context: items, this) if node is None else self.compile(node, this)
 
+    def _type_test_source(self, node: Node | None, this: Kinds) -> Compiled:
+        """Compile the input of `is`. For `resolve() is Patient`, the reference itself may give the type."""
+        if self._is_rule and isinstance(node, Call) and node.name == "resolve" and not node.arguments:
+            source = self._source(node.source, this)
+            return Compiled(_metered(resolve_strictly(self._types, source, is_type_enough=True).run))
+        return self._source(node, this)
+
     def _call(self, node: Call, this: Kinds) -> Compiled:
         function = FUNCTIONS.get(node.name)
         if function is None:
@@ -152,7 +167,9 @@ class Compiler:
             raise ExpressionError(
                 f"found {len(node.arguments)} arguments to {node.name}(), expected {expected}"
             )
-        source = self._source(node.source, this)
+        source = (self._type_test_source if node.name == "is" else self._source)(node.source, this)
+        if self._is_rule and node.name == "resolve":
+            return resolve_strictly(self._types, source)
         call = Invocation(
             node.name, source, node.arguments, types=self._types, compile_node=self.compile, outer=this
         )
@@ -192,7 +209,9 @@ class Compiler:
         if name == "$total":
             return Compiled(lambda _items, context: context.total)
         if name in {"%resource", "%rootResource"}:
-            return Compiled(_cache_per_resource(self._resource(is_root=name == "%rootResource")))
+            is_root = name == "%rootResource"
+            run = _cache_per_resource(self._resource(is_root=is_root))
+            return Compiled(run, None if is_root else self._resource_kinds)
         if name == "%context":
             return Compiled(lambda _items, context: context.start)
         url = _constant_url(name)

@@ -63,7 +63,8 @@ def compile_query(definitions: Definitions, type_name: str, expression: str) -> 
     types = get_type_registry(definitions)
     type_ = types.at(type_name)
     unknown: list[str] = []
-    run = Compiler(types, unknown=unknown).compile(parse(expression), frozenset({type_})).run
+    kinds = frozenset({type_})
+    run = Compiler(types, unknown=unknown, resource=kinds).compile(parse(expression), kinds).run
     if unknown:
         raise ExpressionError(unknown[0])
 

@@ -34,7 +34,8 @@ _CHILDREN: Final = {
 }
 """The elements that allow only certain children (HTML 4.0). All others allow `_FLOW`."""
 _ELEMENTS: Final = _FLOW.union(*_CHILDREN.values())
-_NOT_IN_PARAGRAPHS: Final = frozenset({"blockquote", "div", "ol", "p", "table", "ul"})
+_TEXT_ONLY: Final = frozenset(f"{_INLINE_NAMES} p h1 h2 h3 h4 h5 h6".split()) - {"map"}
+_NOT_IN_TEXT: Final = frozenset({"blockquote", "div", "ol", "p", "table", "ul"})
 _ATTRIBUTES: Final = frozenset(_ATTRIBUTE_NAMES.split())
 _URL_ATTRIBUTES: Final = frozenset({"href", "src", "longdesc", "cite", "usemap"})
 _IGNORED_IN_URLS: Final = re.compile(r"[\x00-\x20]+")  # browsers skip these when they read the scheme
@@ -55,7 +56,7 @@ class Xhtml:
         self.sections: Final[list[str]] = []  # the languages of the divs directly inside it
         self.links: Final[list[tuple[str, str]]] = []  # the element's name and its href or src
         self._open: Final[list[str]] = []
-        self._paragraphs = 0  # open p elements
+        self._text_elements: Final[list[str]] = []  # open elements that cannot contain blocks
         self._label_depth = 0  # depth of the outermost open element that names its source, or 0
         parser = expat.ParserCreate()
         parser.buffer_text = True
@@ -75,10 +76,10 @@ class Xhtml:
             if name not in _ELEMENTS:
                 self._fail(f"found the element {name!r}, expected formatted text")
             self.misplaced = self.misplaced or f"<{name}> inside <{parent}>"
-        elif self._paragraphs and name in _NOT_IN_PARAGRAPHS:
-            self.misplaced = self.misplaced or f"<{name}> inside <p>"
-        if name == "p":
-            self._paragraphs += 1
+        elif self._text_elements and name in _NOT_IN_TEXT:
+            self.misplaced = self.misplaced or f"<{name}> inside <{self._text_elements[0]}>"
+        if name in _TEXT_ONLY:
+            self._text_elements.append(name)
         if attributes:
             self._read_attributes(name, attributes)
 
@@ -95,6 +96,8 @@ class Xhtml:
             elif attribute == "class":
                 if not self._label_depth and {"boilerplate", "generated", "original"} & set(value.split()):
                     self._label_depth = len(self._open)
+            elif attribute.startswith("xmlns:"):
+                continue  # harmless, because any element or attribute that uses the prefix is rejected
             elif attribute not in _ATTRIBUTES and (attribute, value) != ("xmlns", NAMESPACE):
                 self._fail(f"found the attribute {attribute!r}, expected formatted text")
         if name == "div" and len(self._open) == 2:
@@ -105,8 +108,8 @@ class Xhtml:
         if self._label_depth == len(self._open):
             self._label_depth = 0
         self._open.pop()
-        if name == "p":
-            self._paragraphs -= 1
+        if name in _TEXT_ONLY:
+            self._text_elements.pop()
 
     def _text(self, text: str) -> None:
         if text.strip(" \t\r\n"):

@@ -55,6 +55,15 @@ def add_named(types: Types, result: list[Any], item: TypedValue, name: str) -> N
         add_elements(types, result, content, key, item.type.keys[key].type)
 
 
+def add_named_or_typed(types: Types, result: list[Any], item: TypedValue, name: str) -> None:
+    """Like `add_named`, but also accept a choice element's name with its type, such as valueQuantity."""
+    child = item.type.keys.get(name)
+    if child is None:
+        add_named(types, result, item, name)
+    else:
+        add_elements(types, result, item.content, name, child.type)
+
+
 def children(types: Types, items: Sequence[Any]) -> list[TypedValue]:
     """Return the direct children of these items, in JSON order."""
     result: list[TypedValue] = []

@@ -18,11 +18,17 @@ from drivers.fhir.fhirpath.equality import (
 )
 from drivers.fhir.fhirpath.errors import EvaluationError, LimitError, UndecidableError
 from drivers.fhir.fhirpath.limits import check_digits, check_length
+from drivers.fhir.fhirpath.model import system_value
 from drivers.fhir.fhirpath.quantity import CALENDAR_UNITS, DURATIONS, Quantity, in_unit, multiply
 from drivers.fhir.fhirpath.quantity import divide as divide_quantities
 from drivers.fhir.fhirpath.temporal import Temporal
 
-_INDETERMINATE_ORDER: Final = "the precision or units of these values make their order indeterminate"
+
+def _indeterminate(operands: Items) -> UndecidableError:
+    """Return the error for a comparison that has no result."""
+    if any(system_value(operand) is None for operand in operands):
+        return UndecidableError("an element that it compares has no value")
+    return UndecidableError("the precision or units of these values make their order indeterminate")
 
 
 def compile_and_or(truths: list[Truth], *, decides: bool) -> Truth:
@@ -87,7 +93,7 @@ def equals(left: Run, right: Run, *, wanted: bool, is_strict: bool) -> Truth:
             return None
         result = are_collections_equal(lhs, rhs)
         if result is None and is_strict:
-            raise UndecidableError(_INDETERMINATE_ORDER)
+            raise _indeterminate((*lhs, *rhs))
         return None if result is None else result is wanted
 
     return truth
@@ -119,7 +125,7 @@ def compile_comparison(left: Run, right: Run, sign: str, *, is_strict: bool) -> 
             )
         comparison = compare(lhs[0], rhs[0])
         if comparison is None and is_strict:
-            raise UndecidableError(_INDETERMINATE_ORDER)
+            raise _indeterminate((*lhs, *rhs))
         return None if comparison is None else order(comparison, 0)
 
     return truth

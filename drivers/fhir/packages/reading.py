@@ -208,6 +208,8 @@ def _global_profiles(guide: Resource) -> list[Resource]:
 def _extract_definitions(resource: Resource) -> list[Resource]:
     """Return the definitions in a resource or Bundle, reduced by removing their documentation."""
     kind = resource.get("resourceType")
+    if not isinstance(kind, str):
+        return []
     if kind == "Bundle":
         entries = resource.get("entry")
         inner = (

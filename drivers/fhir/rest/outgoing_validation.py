@@ -51,8 +51,8 @@ class OutgoingValidator:
         self._thread: Final = thread
         self._validate: Validate | None = None
         self._logged: Final[set[str]] = set()
-        # validated documents in flight, so that retries are not validated again
-        self._passed: Final[dict[str, None]] = {}
+        # validated documents in flight, so that retries are not validated again unless a reload changes them
+        self._passed: Final[dict[str, int]] = {}
         self.counters: Final[Counter[str]] = Counter()  # see `CountingTransport.counters`
 
     async def check(self, document: str, data: bytes) -> ValidationRejection | None:
@@ -60,7 +60,7 @@ class OutgoingValidator:
 
         Raises `LinkError` while the rules cannot be loaded.
         """
-        if document in self._passed:
+        if self._passed.get(document) == hash(data):
             return None
         errors = await self._thread.run(lambda: self._errors(data))
         if errors and self._rejects:
@@ -69,7 +69,7 @@ class OutgoingValidator:
         if errors:
             self.counters["broke a rule, sent"] += 1
             self._log_errors(errors)
-        self._passed[document] = None
+        self._passed[document] = hash(data)
         if len(self._passed) > PASSED_MAX:  # the oldest were probably dead-lettered
             del self._passed[next(iter(self._passed))]
         return None
@@ -114,9 +114,10 @@ def _describe_finding(finding: Finding) -> str:
     Values and unknown names may be patient data and are omitted.
     """
     rule, path = finding.rule or "invalid", finding.place
-    outer, _, name = path.rpartition(".")
-    if outer and finding.found.startswith(repr(name)):
-        rule, path = "unknown element", outer
+    if not finding.node:  # a parser's finding, whose path was not compared with the definitions
+        path = ""
+    elif rule.startswith("elements of "):
+        rule, path = "unknown element", finding.node
     match = _ELEMENT_PATH.fullmatch(path)
     if match is None or match[1] not in RESOURCE_TYPES:
         return f"{rule} in line {finding.line}" if finding.line else rule

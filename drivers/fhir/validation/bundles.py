@@ -8,11 +8,13 @@ from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
+from drivers.fhir.fhirpath.targets import LITERAL
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.examination import Examination, format_value
 from drivers.fhir.validation.locations import ElementPath
+from drivers.fhir.validation.requests import check_request
 from drivers.fhir.validation.rules import CONTAINED, FULL_URL
-from drivers.fhir.validation.scope import LITERAL, objects_in
+from drivers.fhir.validation.scope import objects_in
 from drivers.fhir.validation.self_contained import check_self_contained
 
 CONTAINED_IS_REFERENCED: Final = "dom-3"
@@ -40,6 +42,8 @@ def check_bundle(bundle: Mapping[str, Any], path: ElementPath, examination: Exam
         elif type_ not in _WITHOUT_URLS and _needs_full_url(entry):
             expected = "the URL of the resource, or urn:uuid:… if it has none"
             examination.report((at, "fullUrl"), "nothing", expected, rule=FULL_URL)
+        if type_ in ("transaction", "batch"):
+            check_request(entry, at, examination)
         if searched is not None:
             _check_search_result(entry, searched, (at, "resource"), examination)
     _check_links(bundle, path, examination)

@@ -14,9 +14,9 @@ from drivers.fhir.validation.bindings import binding_check, check_system, code_c
 from drivers.fhir.validation.bundles import CONTAINED_IS_REFERENCED
 from drivers.fhir.validation.conformance import check_conforms
 from drivers.fhir.validation.examination import Examination, format_value
-from drivers.fhir.validation.extensions import extension_check
+from drivers.fhir.validation.extensions import extension_check, repetition_check
 from drivers.fhir.validation.fast_path import fast_check_for
-from drivers.fhir.validation.invariants import invariant_check
+from drivers.fhir.validation.invariants import invariant_check, valueless_check
 from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.narrative import RULES as NARRATIVE_RULES
 from drivers.fhir.validation.narrative import check_narrative, narrative_control_checks
@@ -156,18 +156,11 @@ class Compiler:
                 if accept is not None:
                     accepts[key] = accept
                 if type_.code in PRIMITIVES and not element.is_attribute:
-                    extras_check = self._extras_check(element)
-                    checks[f"_{key}"] = (
-                        list_check(extras_check, "Element", _ANY_NUMBER, is_primitive=True)
-                        if element.is_list
-                        else extras_check
-                    )
+                    checks[f"_{key}"] = self._extras_check(element, key, type_)
             if element.is_choice:
                 choices.append(Choice(element, frozenset(keys), element.min > 0))
                 for slice_ in element.slices:  # one slice for each type with further constraints
-                    for key, type_ in slice_.keys().items():
-                        checks[key] = self._member(slice_, key, type_)
-                        accepts.pop(key, None)
+                    self._apply_type_slice(slice_, checks, accepts)
                     if slice_.min:
                         choices.append(Choice(slice_, frozenset(slice_.keys()), is_required=True))
             else:
@@ -188,8 +181,18 @@ class Compiler:
             invariants.append(unit_check(self.value_sets))
         return Members(checks, accepts, required, choices, invariants)
 
-    def _extras_check(self, element: Element) -> Check:
+    def _apply_type_slice(self, slice_: Element, checks: dict[str, Check], accepts: dict[str, Any]) -> None:
+        """Update the checks of a choice element with the constraints on one of its types."""
+        for key, type_ in slice_.keys().items():
+            checks[key] = self._member(slice_, key, type_)
+            accepts.pop(key, None)
+            if f"_{key}" in checks:
+                checks[f"_{key}"] = all_of([self._extras_check(slice_, key, type_), checks[f"_{key}"]])
+
+    def _extras_check(self, element: Element, key: str, type_: ElementType) -> Check:
         """Return the check for the id and extensions of a primitive value. A profile may require some."""
+        if element.max == 0:
+            return self._member(element, key, type_)
         children = {name: child for name, child in element.children.items() if name != "value"}
         if not children:
             check = self._type_check(ElementType(code="Element"))
@@ -197,7 +200,17 @@ class Compiler:
             base = self.definitions.type("Element")
             elements = {**(base.root.children if base else {}), **children}
             check = ObjectRules(element.path, lambda: self._members(elements, (), "Element")).check
-        return all_of([check, *missing_value_check(element)])
+        checks = [check, *missing_value_check(element)]
+        invariants = self.element_invariants(element, type_.code)
+        profile = self.definitions.type(type_.profiles[0]) if len(type_.profiles) == 1 else None
+        if profile is not None:
+            invariants += self.element_invariants(profile.root, type_.code)
+        elif type_.profiles:
+            invariants.append(_unchecked_profiles(type_))
+        if invariants:
+            checks.append(valueless_check(invariants))
+        check = all_of(checks)
+        return list_check(check, "Element", _ANY_NUMBER, is_primitive=True) if element.is_list else check
 
     def _member(self, element: Element, key: str, type_: ElementType) -> Check:
         if element.max == 0:
@@ -208,8 +221,12 @@ class Compiler:
         if not element.is_list:
             return check
         if element.slicing is not None and element.slices:
-            return build_slicing_check(self, element, check)
-        return list_check(check, type_.code, element, is_primitive=type_.code in PRIMITIVES)
+            check = build_slicing_check(self, element, check)
+        else:
+            check = list_check(check, type_.code, element, is_primitive=type_.code in PRIMITIVES)
+        if type_.code == "Extension":
+            return all_of([check, repetition_check(self.definitions, element)])
+        return check
 
     def value_check(self, element: Element, type_: ElementType) -> Check:
         """Return the check for a single value of an element."""
@@ -324,6 +341,14 @@ def _unknown_type(code: str) -> Check:
 
     def check(_value: Any, path: ElementPath, examination: Examination) -> None:
         examination.cannot_check(path, f"type {code}", "its definition is not available")
+
+    return check
+
+
+def _unchecked_profiles(type_: ElementType) -> Check:
+    def check(_value: Any, path: ElementPath, examination: Examination) -> None:
+        subject = f"conformance to {' or '.join(type_.profiles)}"
+        examination.cannot_check(path, subject, "the element has no value")
 
     return check
 

@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 # Limit (FHIR): Errors reported for one resource.
 # Beyond: Validation stops; the resource is invalid.
 FAULTS_MAX: Final = 1000
+# Limit (FHIR): Warnings listed for one file.
+# Beyond: Further warnings are only counted; validation continues.
+WARNINGS_MAX: Final = 1000
 REPEATED_MAX: Final = 20  # identical warnings that are listed; further ones are only counted
 # fuzzy matching against thousands of words takes as long as validating a whole resource
 _HINTS_MAX: Final = 20
@@ -61,10 +64,12 @@ class Examination:
     __slots__ = (
         "_hints",
         "_reported",
+        "_warnings",
         "conformance",
         "faults",
         "is_complete",
         "levels",
+        "omitted_warnings",
         "repeated",
         "root",
         "scope",
@@ -89,20 +94,27 @@ class Examination:
         self.repeated: Final[Counter[tuple[str, str, str]]] = Counter()
         # paths and texts of `faults`, for deduplication
         self._reported: Final[set[tuple[Steps, str, str]]] = set()
+        self._warnings = 0  # in `faults`
+        self.omitted_warnings = 0  # those beyond `WARNINGS_MAX` that `repeated` does not count
         self._hints = 0
 
     def report(
         self, path: ElementPath, found: str, expected: str, *, rule: str = "", is_warning: bool = False
     ) -> None:
-        """Record a rule violation. Raises `TooManyFindingsError` after `FAULTS_MAX` of them."""
+        """Record a rule violation. Raises `TooManyFindingsError` after `FAULTS_MAX` errors."""
         finding = Fault(path_steps(path), found, expected, rule, is_warning)
         if finding[:3] in self._reported:
             return  # two profiles can report the same violation
         if is_warning:
-            self.repeated[finding[1:4]] += 1
-            if self.repeated[finding[1:4]] > REPEATED_MAX:
+            is_full = self._warnings >= WARNINGS_MAX
+            if is_full and finding[1:4] not in self.repeated:
+                self.omitted_warnings += 1
                 return
-        if len(self.faults) >= FAULTS_MAX:
+            self.repeated[finding[1:4]] += 1
+            if is_full or self.repeated[finding[1:4]] > REPEATED_MAX:
+                return
+            self._warnings += 1
+        elif len(self.faults) - self._warnings >= FAULTS_MAX:
             raise TooManyFindingsError
         self._reported.add(finding[:3])
         self.faults.append(finding)

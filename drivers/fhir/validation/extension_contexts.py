@@ -5,7 +5,6 @@ FHIR R4, "Defining Extensions", "Extension Context".
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
@@ -26,8 +25,6 @@ if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
 
 _PATHS_MAX: Final = 10_000  # cache size; the number of paths is unbounded because extensions can be nested
-# FHIRPath uses `value`, not a typed name such as valueString
-_VALUE: Final = re.compile(r"(%extension\.value)[A-Z]\w*", re.ASCII)
 _ALSO_ALLOWED: Final = {
     f"{CORE}structuredefinition-fhir-type": "ElementDefinition.type",
     f"{CORE}regex": "ElementDefinition.type",
@@ -103,6 +100,8 @@ class Contexts:
                 context.variables["extension"] = (TypedValue(own_type, extension),)
                 if not is_met(value, context):
                     yield expression, ""
+                elif is_met.flaw:
+                    yield expression, is_met.flaw
             except (ExpressionError, UndecidableError) as error:
                 yield expression, str(error)
 
@@ -111,8 +110,7 @@ class Contexts:
         if invariant is None:
             if len(self._invariants) >= _PATHS_MAX:
                 self._invariants.clear()
-            normalised = _VALUE.sub(r"\1", expression)
-            invariant = compile_invariant(self._compiler.definitions, path, normalised)
+            invariant = compile_invariant(self._compiler.definitions, path, expression)
             self._invariants[path, expression] = invariant
         return invariant
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
-from drivers.fhir.definitions.definitions import CORE
+from drivers.fhir.definitions.definitions import CORE, Definitions
 from drivers.fhir.definitions.structure import Element, Structure
 from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
 from drivers.fhir.validation.examination import Examination, format_value
@@ -68,6 +69,30 @@ def extension_check(compiler: Compiler) -> Check:
             examination.report(path, f"{url} here", f"it as {expected}", rule=rule)
         else:
             _check_context(contexts, structure, value, path, examination)
+
+    return check
+
+
+def repetition_check(definitions: Definitions, element: Element) -> Check:
+    """Return a check that a list repeats no extension more often than the extension's definition allows."""
+    limited = {
+        url.partition("|")[0]
+        for slice_ in element.slices
+        if slice_.max is not None and slice_.max <= 1
+        for type_ in slice_.types
+        for url in type_.profiles
+    }  # the slices report these
+
+    def check(values: Any, path: ElementPath, examination: Examination) -> None:
+        if len(values) < 2:
+            return
+        urls = (value.get("url") for value in values if type(value) is dict)
+        for url, count in Counter(url for url in urls if isinstance(url, str) and ":" in url).items():
+            structure = definitions.type(url) if count > 1 and url not in limited else None
+            most = structure.root.max if structure is not None and structure.type == "Extension" else None
+            if most is not None and count > most:
+                found, rule = f"{url} {count} times", f"max {most} of {url}"
+                examination.report(path, found, f"at most {most}", rule=rule)
 
     return check
 

@@ -13,7 +13,13 @@ from msgspec.structs import replace
 from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json
 from drivers.fhir.fhirpath.model import get_type_registry
 from drivers.fhir.validation.element_paths import node_path
-from drivers.fhir.validation.examination import FAULTS_MAX, REPEATED_MAX, Examination, listed_reason
+from drivers.fhir.validation.examination import (
+    FAULTS_MAX,
+    REPEATED_MAX,
+    WARNINGS_MAX,
+    Examination,
+    listed_reason,
+)
 from drivers.fhir.validation.locations import Steps, find_line_numbers, format_path
 from drivers.fhir.validation.rules import JSON_FORM
 from drivers.fhir.validation.validator import Validator
@@ -35,7 +41,7 @@ def standard_validator() -> Validator:
 
 
 def validate_file(data: bytes, validator: Validator) -> Verdict:
-    """Validate a file with one resource, or with one per line. Stop after `FAULTS_MAX` findings."""
+    """Validate a file with one resource, or with one per line. Stop after `FAULTS_MAX` errors."""
     findings = Findings()
     if is_xml(data):
         return Verdict(summary=_validate_xml(data, validator, findings), findings=findings.sorted())
@@ -71,11 +77,19 @@ class Findings:
         # counts of the warnings that are in `_findings`
         self._repeated: Final[Counter[tuple[str, str, str]]] = Counter()
         self._warnings: Final[Counter[tuple[str, str, str]]] = Counter()  # counts of all warnings
-        self.is_complete = True  # False if there were too many findings and the rest was not checked
+        self._listed_warnings = 0
+        self._omitted_warnings = 0  # those that `_warnings` does not count
+        self.is_complete = True  # False if there were too many errors and the rest was not checked
 
     def add(self, finding: Finding) -> None:
-        """Add a finding, unless the limit has been reached."""
-        if len(self._findings) < FAULTS_MAX:
+        """Add a finding, unless it exceeds the limit for errors or that for warnings."""
+        if finding.is_warning:
+            warning = (finding.found, finding.expected, finding.rule)
+            if self._listed_warnings < WARNINGS_MAX and self._repeated[warning] < REPEATED_MAX:
+                self._listed_warnings += 1
+                self._repeated[warning] += 1
+                self._findings.append(finding)
+        elif len(self._findings) - self._listed_warnings < FAULTS_MAX:
             self._findings.append(finding)
         else:
             self.is_complete = False
@@ -91,7 +105,6 @@ class Findings:
         for item in examination.faults:
             if item.is_warning and self._repeated[item[1:4]] >= REPEATED_MAX:
                 continue
-            self._repeated[item[1:4]] += item.is_warning
             self.add(
                 Finding(
                     line=lines[item.steps],
@@ -104,7 +117,11 @@ class Findings:
                 )
             )
         for warning, count in examination.repeated.items():
-            self._warnings[warning] += count
+            if warning in self._repeated:
+                self._warnings[warning] += count
+            else:
+                self._omitted_warnings += count
+        self._omitted_warnings += examination.omitted_warnings
         for raw_reason, occurrence in unchecked.items():
             reason = listed_reason(raw_reason, self._unchecked)
             self._times[reason] += occurrence.count
@@ -130,20 +147,25 @@ class Findings:
             count = self._times[reason]
             yield replace(finding, found=f"{finding.found} ({count} times)") if count > 1 else finding
         for (actual, expected, rule), count in self._warnings.items():
-            if count > REPEATED_MAX:
-                times = f"{actual} ({count} times, {REPEATED_MAX} of them shown)"
+            shown = self._repeated[actual, expected, rule]
+            if count > shown:
+                times = f"{actual} ({count} times, {shown} of them shown)"
                 yield Finding(line=0, found=times, expected=expected, rule=rule, is_warning=True)
+        if self._omitted_warnings:
+            found, expected = f"{self._omitted_warnings} more warnings", f"at most {WARNINGS_MAX} to list"
+            yield Finding(line=0, found=found, expected=expected, is_warning=True)
         if not self.is_complete:
             last = max(finding.line for finding in self._findings)
             expected = f"at most {FAULTS_MAX}: the rest was not checked"
-            yield Finding(line=last, found=f"more than {FAULTS_MAX} findings", expected=expected)
+            yield Finding(line=last, found=f"more than {FAULTS_MAX} errors", expected=expected)
 
 
 def _is_ndjson(data: bytes) -> bool:
-    """Return whether data is NDJSON: several lines, the first of which is a complete object."""
+    """Return whether data is NDJSON: its first line ends an object, and the second starts a new value."""
     lines = _lines(data)
-    first = next(lines, (0, b""))[1]
-    return next(lines, None) is not None and first.rstrip().endswith(b"}")
+    first, second = (next(lines, (0, b""))[1].strip() for _ in range(2))
+    # within one JSON value, only a comma or a closing bracket can follow an object
+    return first.endswith(b"}") and second[:1] not in {b"", b",", b"]", b"}"}
 
 
 def _lines(data: bytes) -> Iterator[tuple[int, bytes]]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,7 +15,7 @@ from drivers.fhir.fhirpath.temporal import Temporal
 from drivers.fhir.validation.common_rules import COMMON_RULES, SHORTCUTS
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.locations import ElementPath
-from drivers.fhir.validation.objects import Check, sibling_of
+from drivers.fhir.validation.objects import Check, has_sibling, sibling_of
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
@@ -64,18 +64,36 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
         context = get_context(compiler, examination)
         try:
             extras = None if type(value) is dict else sibling_of(path, examination)
-            if is_met(value, context, extras if type(extras) is dict else None):
-                return
+            holds = is_met(value, context, extras if type(extras) is dict else None)
         except UndecidableError as error:
             examination.cannot_check(path, f"rule {key}", _reason(str(error)))
             return
-        if is_met.flaw and is_warning:
+        if is_met.flaw and (holds or is_warning):
             examination.cannot_check(path, f"rule {key}", _reason(is_met.flaw))
-            return
-        expected = f"{human} (its expression: {is_met.flaw})" if is_met.flaw else human
-        examination.report(path, f"a violation of {key}", expected, rule=key, is_warning=is_warning)
+        elif not holds:
+            expected = f"{human} (its expression: {is_met.flaw})" if is_met.flaw else human
+            examination.report(path, f"a violation of {key}", expected, rule=key, is_warning=is_warning)
 
     return check
+
+
+def valueless_check(invariants: Sequence[Check]) -> Check:
+    """Return a check that applies invariants to the `_name` entry of a primitive element without a value."""
+
+    def check(_extras: Any, path: ElementPath, examination: Examination) -> None:
+        if not has_sibling(path, examination):
+            for invariant in invariants:
+                invariant(None, _value_path(path), examination)
+
+    return check
+
+
+def _value_path(path: ElementPath) -> ElementPath:
+    """Return the path of the value that belongs to a `_name` entry."""
+    parent, step = path
+    if isinstance(step, str):
+        return parent, step.removeprefix("_")
+    return parent and _value_path(parent), step
 
 
 def _unsupported_check(key: str, reason: str) -> Check:

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from drivers.fhir.definitions.structure import Element, ElementType
+from drivers.fhir.fhirpath.targets import LITERAL, declared_type
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.canonical_resources import is_in_definition
 from drivers.fhir.validation.conformance import check_conforms
@@ -13,7 +14,7 @@ from drivers.fhir.validation.examination import Examination, format_value
 from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.objects import Check
 from drivers.fhir.validation.rules import CONTAINED, IN_BUNDLES, rule_name
-from drivers.fhir.validation.scope import LITERAL, Entries, Scope
+from drivers.fhir.validation.scope import Entries, Scope
 
 if TYPE_CHECKING:
     from drivers.fhir.definitions.definitions import Definitions
@@ -41,12 +42,7 @@ def resource_type_of(reference: Any, scope: Scope) -> str | None:
     if target is not None:
         type_name = target.get("resourceType")
         return type_name if isinstance(type_name, str) else None
-    address = reference.get("reference")
-    match = LITERAL.fullmatch(address) if isinstance(address, str) else None
-    if match is not None and match["type"] in RESOURCE_TYPES:
-        return match["type"]
-    named = reference.get("type")
-    return named.rpartition("/")[2] if isinstance(named, str) else None
+    return declared_type(reference)
 
 
 def reference_checks(definitions: Definitions, element: Element, type_: ElementType) -> list[Check]:
@@ -75,12 +71,16 @@ def _check_reference(reference: Mapping[str, Any], path: ElementPath, examinatio
 
 
 def _check_address(address: str, path: ElementPath, examination: Examination) -> None:
-    """Check that a reference is a URL, and that a relative one names an existing resource type."""
+    """Check that a reference is a URL, and that a relative one is a resource type with an id or a search."""
     rule = "definition of Reference.reference"
     match = LITERAL.fullmatch(address)
     if match is None:
-        if " " in address.partition("?")[0]:  # the search of a conditional reference may have spaces
+        start, _, search = address.partition("?")
+        if " " in start:  # the search of a conditional reference may have spaces
             examination.report(path, format_value(address), "a URL without spaces", rule=rule)
+        elif ":" not in start and not (search and start in RESOURCE_TYPES):
+            expected = "an absolute URL, Type/id or Type?search; an id has 1 to 64 letters, digits, - or ."
+            examination.report(path, format_value(address), expected, rule=rule, is_warning=True)
     elif not match["base"] and match["type"] not in RESOURCE_TYPES:
         expected = f"the URL of a resource{examination.hint(match['type'], RESOURCE_TYPES)}"
         examination.report(path, format_value(address), expected, rule=rule, is_warning=True)
@@ -153,6 +153,10 @@ def _target_check(definitions: Definitions, element: Element, profiles: Sequence
 
     def check(value: Any, path: ElementPath, examination: Examination) -> None:
         target_type = resource_type_of(value, examination.scope)
+        if target_type is None and not str(value.get("reference", "#")).startswith("#"):
+            examination.cannot_check(
+                path, "the target of a reference", "its URL does not name a resource type"
+            )
         if target_type is None or target_type in general:
             return
         rule = rule_name(element, "targetProfile")

@@ -2,16 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-LITERAL: Final = re.compile(
-    r"(?P<base>(?:https?|HTTPS?)://\S+/)?(?P<type>[A-Z]\w+)/(?P<id>[A-Za-z0-9.-]{1,64})"
-    r"(?:/_history/(?P<version>[A-Za-z0-9.-]{1,64}))?",
-    re.ASCII,
-)
-"""A reference URL that includes the resource type. FHIR R4, "References", "Literal References"."""
+from drivers.fhir.fhirpath.targets import LITERAL
 
 _PARAMETER_URL: Final = "http://hl7.org/fhir/StructureDefinition/parameters-fullUrl"
 

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import LEVELS_MAX
+from drivers.fhir.fhirpath.model import get_type_registry
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.bundles import check_bundle, check_contained
 from drivers.fhir.validation.compiler import Compiler
@@ -14,7 +15,6 @@ from drivers.fhir.validation.conformance import Conformance
 from drivers.fhir.validation.differentials import check_differential
 from drivers.fhir.validation.examination import Examination, Probe, TooManyFindingsError, format_value
 from drivers.fhir.validation.locations import ElementPath, path_depth
-from drivers.fhir.validation.nested_resources import RESOURCES
 from drivers.fhir.validation.objects import ObjectRules
 from drivers.fhir.validation.questionnaires.conditions import check_questionnaire
 from drivers.fhir.validation.questionnaires.lookup import FormFinder
@@ -65,8 +65,10 @@ class Validator:
             return None
         conformance = examination.conformance
         type_name = value.get("resourceType", "") if isinstance(value, dict) else ""
-        if type_name and structure.kind == "resource" and structure.type not in {type_name, *RESOURCES}:
-            return False
+        if type_name and structure.kind == "resource" and structure.type != type_name:
+            if not self._derives_from(type_name, structure.type):
+                return False
+            return None if structure.is_profile else True
 
         def examine() -> bool:
             probe = Probe(value, self, examination.scope.for_value(value), conformance)
@@ -78,6 +80,11 @@ class Validator:
             return True
 
         return conformance.get_or_check((id(value), profile), examine)
+
+    def _derives_from(self, name: Any, base: str) -> bool:
+        """Return whether a resource type is derived from `base`, such as Patient from DomainResource."""
+        type_ = get_type_registry(self.definitions).find_by_name(name) if isinstance(name, str) else None
+        return type_ is not None and base in type_.names
 
     def check_resource(
         self,
@@ -146,6 +153,9 @@ class Validator:
             structure = self.definitions.type(url)
             if structure is None:
                 examination.cannot_check(path, f"profile {url}", "its definition is not available")
+            elif structure.type != name and self._derives_from(name, structure.type):
+                if structure.is_profile:  # otherwise its rules are among those of the resource type
+                    examination.cannot_check(path, f"profile {url}", "it constrains an abstract type")
             elif structure.type != name:
                 actual, rule = f"a {name} with the profile {url}", f"type of {url}"
                 examination.report(path, actual, f"a {structure.type}", rule=rule)

@@ -5,15 +5,17 @@ FHIR R4, "Additional functions".
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, of_truth, single
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.errors import EvaluationError, UndecidableError
-from drivers.fhir.fhirpath.model import TypedValue, system_value
+from drivers.fhir.fhirpath.model import TypedValue, Types, system_value
 from drivers.fhir.fhirpath.narrative import is_narrative
 from drivers.fhir.fhirpath.navigation import children, descendants
+from drivers.fhir.fhirpath.targets import declared_type
+from drivers.fhir.resource_types import RESOURCE_TYPES
 
 
 def _children(call: Invocation) -> Compiled:
@@ -52,7 +54,28 @@ def _get_value(call: Invocation) -> Compiled:
 
 def _resolve(call: Invocation) -> Compiled:
     """Compile `resolve()`. References that cannot be resolved are omitted."""
-    run, types = call.source.run, call.types
+    return _resolver(call.types, call.source, lambda _reference: None)
+
+
+def resolve_strictly(types: Types, source: Compiled, *, is_type_enough: bool = False) -> Compiled:
+    """Compile `resolve()` for a rule. It raises `UndecidableError` if a target is outside the document.
+
+    With `is_type_enough`, such a target is an empty resource of the type that its reference declares.
+    """
+
+    def substitute(reference: Any) -> Mapping[str, Any]:
+        name = declared_type(reference) if is_type_enough else None
+        if name not in RESOURCE_TYPES:
+            raise UndecidableError("the referenced resource is neither contained nor in the same Bundle")
+        return {"resourceType": name}
+
+    return _resolver(types, source, substitute)
+
+
+def _resolver(
+    types: Types, source: Compiled, substitute: Callable[[Any], Mapping[str, Any] | None]
+) -> Compiled:
+    run = source.run
     any_resource = types.at("Resource")
 
     def resolve(this: Items, context: Context) -> Items:
@@ -61,6 +84,8 @@ def _resolve(call: Invocation) -> Compiled:
             value = item.value if type(item) is TypedValue else item
             reference = value.get("reference") if isinstance(value, dict) else value
             resource = _resolve_reference(reference, context) if isinstance(reference, str) else None
+            if resource is None and not (isinstance(reference, str) and reference.startswith("#")):
+                resource = substitute(value)
             if resource is not None:
                 targets.append(TypedValue(types.actual(any_resource, resource), resource))
         return targets

@@ -10,6 +10,7 @@ from typing import Final
 from drivers.fhir.fhirpath.errors import EvaluationError
 from drivers.fhir.fhirpath.patterns import is_full_match
 from drivers.fhir.fhirpath.quantity import UCUM
+from drivers.fhir.fhirpath.targets import LITERAL
 from drivers.fhir.fhirpath.units import read_unit
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.conformance import check_conforms
@@ -18,7 +19,6 @@ from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.primitives import PRIMITIVES
 from drivers.fhir.validation.questionnaires.forms import Form, Item
 from drivers.fhir.validation.questionnaires.values import Value, member
-from drivers.fhir.validation.scope import LITERAL
 
 _CHOICES: Final = ("Coding", "String", "Integer", "Date", "Time", "Reference")
 ANSWER_TYPES: Final[Mapping[str, tuple[str, ...]]] = {

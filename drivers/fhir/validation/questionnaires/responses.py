@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, TypeAlias
 
 from drivers.fhir.fhirpath.errors import LimitError, UndecidableError
+from drivers.fhir.fhirpath.targets import LITERAL
 from drivers.fhir.validation.examination import Examination, format_value
 from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.questionnaires.answers import ANSWER_TYPES, AnswerCheck
@@ -13,7 +14,6 @@ from drivers.fhir.validation.questionnaires.enabling import Enabling
 from drivers.fhir.validation.questionnaires.forms import Form, Item
 from drivers.fhir.validation.questionnaires.lookup import FormFinder
 from drivers.fhir.validation.questionnaires.values import Json, Value, member, objects, read_value
-from drivers.fhir.validation.scope import LITERAL
 
 _Located: TypeAlias = tuple[Json, ElementPath]
 

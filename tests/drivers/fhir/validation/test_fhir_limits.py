@@ -51,21 +51,21 @@ def nested_patient(start: bytes, inner: bytes, end: bytes, levels: int) -> bytes
         ),
         (
             PATIENT + b'"name":[' + b",".join([b'{"use":"x"}'] * 20_000) + b"]}",
-            "more than 1000 findings",
+            "more than 1000 errors",
             "at most 1000",
         ),
         (
             PATIENT + b'"name":[' + b",".join([b"7"] * 1_000_000) + b"]}",
-            "more than 1000 findings",
+            "more than 1000 errors",
             "at most 1000",
         ),
-        ((PATIENT + b'"gender":"x"}\n') * 20_000, "more than 1000 findings", "at most 1000"),
+        ((PATIENT + b'"gender":"x"}\n') * 20_000, "more than 1000 errors", "at most 1000"),
         (PATIENT + b'"id":"' + b"a" * (64 * 1024 * 1024) + b'"}', "67108898 bytes", "at most 67108864"),
     ],
 )
 def test_the_limit_is_named(data: bytes, found: str, expected: str) -> None:
     findings = validate(data).findings
-    assert len(findings) <= FAULTS_MAX + 2
+    assert sum(not finding.is_warning for finding in findings) <= FAULTS_MAX + 1
     messages = [(finding.found, finding.expected) for finding in findings]
     assert any(message[0] == found and message[1].startswith(expected) for message in messages), messages[-3:]
 
