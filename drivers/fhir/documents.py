@@ -115,6 +115,12 @@ class FhirDocuments:
 
         check_text(path, text)
 
+    def check_condition(self, path: Path, patterns: Sequence[str]) -> None:
+        """Check the names of resource types. See `ConditionCheckingKind.check_condition`."""
+        from drivers.fhir.editing.paths import check_condition
+
+        check_condition(path, patterns)
+
     def check_character_set(self, name: str) -> None:
         """Accept only UTF-8, as FHIR does."""
         self._json.check_character_set(name)

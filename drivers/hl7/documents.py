@@ -286,6 +286,10 @@ class Hl7Documents:
         """Check a text for a field that holds a number or a time. See `EditableKind.check_text`."""
         edit_paths.check_text(path, text)
 
+    def text_warning(self, text: str) -> tuple[str, str] | None:
+        """Warn about delimiters in a text. See `EscapingKind.text_warning`."""
+        return edit_paths.text_warning(text)
+
     def check_character_set(self, name: str) -> None:
         """Check a value for MSH-18. See `EditableKind.check_character_set`."""
         target_coding(name)

@@ -197,13 +197,12 @@ def reject_variables(node: Node, errors: Collector) -> None:
         for child in node.items:
             reject_variables(child, errors)
     elif isinstance(node.value, str) and "${" in node.value:
-        errors.add(
-            (
-                node.place,
-                "a ${…} variable",
-                "the value itself; put a secret in a file and reference it with a key such as password_file",
-            )
+        expected = (
+            "the value itself; put a secret in a file and reference it with a key such as password_file"
         )
+        if node.value.partition("${")[2][:1].isdigit():
+            expected = "$1 or $<1> for a group of a regular expression"
+        errors.add((node.place, "a ${…} variable", expected))
         errors.suppress(node.place)
 
 

@@ -93,6 +93,15 @@ class Draft(Protocol):
 
 
 @runtime_checkable
+class CopyCheckingKind(Protocol):
+    """An `EditableKind` in which some paths cannot be copied to others, whatever the document."""
+
+    def check_copy(self, target: EditPath, source: EditPath) -> None:
+        """Check the paths of a `copy` step."""
+        ...
+
+
+@runtime_checkable
 class EditableKind(Protocol):
     """A `DocumentKind` whose documents can be edited."""
 
@@ -113,4 +122,22 @@ class EditableKind(Protocol):
 
     def draft(self, content: Content) -> Draft:
         """Start to edit a document. May block."""
+        ...
+
+
+@runtime_checkable
+class EscapingKind(Protocol):
+    """An `EditableKind` with delimiters that users may mistakenly write into a text."""
+
+    def text_warning(self, text: str) -> tuple[str, str] | None:
+        """Return what was found and what was expected, if the text has delimiters that will be escaped."""
+        ...
+
+
+@runtime_checkable
+class ConditionCheckingKind(Protocol):
+    """An `EditableKind` that knows all values of some fields."""
+
+    def check_condition(self, path: EditPath, patterns: Sequence[str]) -> None:
+        """Check that each pattern of a `when` can match a value of this field."""
         ...

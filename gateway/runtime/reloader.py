@@ -152,6 +152,7 @@ class Reloader:
             "configuration applied",
             extra={
                 "version": site.version,
+                **({"files_changed": True} if has_new_files else {}),  # the version covers only the YAML
                 "links_restarted": len(stopped) + ended.get("servers", 0),
                 "uplinks_restarted": ended.get("uplinks", 0),
                 "rules_draining": len(self._core.deliveries.draining_rules()),

@@ -11,6 +11,7 @@ from drivers.fhir.editing.elements import (
     Element,
     check_value,
     child_type,
+    choice_keys,
     definition,
     find_type,
 )
@@ -26,11 +27,15 @@ from gateway.pipeline.translate.json_editing.paths import (
     NEW,
     Budget,
     Path,
+    Steps,
+    appending_steps,
     check_appended,
     pick,
     shared_steps,
 )
 from gateway.pipeline.translate.json_editing.tree import JsonText, read_content
+
+_EXTENSION_HEAD: Final = frozenset({"id", "url"})
 
 
 class Node(NamedTuple):
@@ -70,19 +75,21 @@ class FhirDraft:
         self._root: Final = Node(root, find_type(root.resource_type))
         self._changed: Final[dict[Element, Node]] = {}  # includes all their ancestors
         self._added: Final[list[Node]] = []
+        # Added for `[+]` without a value, so that `[-1]` does not mean an existing item.
+        self._reserved: Final[set[Element]] = set()
 
     def scopes(self, path: Path) -> Sequence[Node]:
         """Return the elements at a path. A list without an index stands for its items."""
         return self._find(self._root, paired(path.steps))
 
     def texts(self, path: Path, scope: Node | None) -> Sequence[str]:
-        """Return the values at a path."""
+        """Return the values at a path. A wildcard gives an empty text for each item without a value."""
         count = shared_steps(path, path)
         texts = [
             self._text(item, paired(path.steps[count:]))
             for item in self._find(self._start(path, scope), paired(path.steps[:count]))
         ]
-        return list(filter(None, texts))
+        return texts if count else list(filter(None, texts))
 
     def set(self, path: Path, text: str, scope: Node | None) -> None:
         """Set the value of a primitive, and keep its extensions. An empty text removes the value."""
@@ -90,6 +97,8 @@ class FhirDraft:
         for node in self._create(start, steps) if text else self._find(start, steps):
             _check_single(node, steps)
             self._set(node, text)
+        if not text:
+            self._reserve(start, path.steps)
 
     def copy(self, target: Path, source: Path, scope: Node | None) -> None:
         """Copy an element or a list, with extensions. A wildcard in both paths means the same item."""
@@ -109,15 +118,23 @@ class FhirDraft:
                 self._copy(target_start, target_steps, sources)
             else:
                 self._remove(target_start, target_steps)
+                self._reserve(target_start, target.steps[count:])
 
     def remove(self, path: Path, scope: Node | None) -> None:
         """Remove elements with their extensions."""
-        self._remove(self._start(path, scope), paired(path.steps))
+        start, steps = self._start(path, scope), paired(path.steps)
+        _check_bundle(start, steps)
+        self._remove(start, steps)
+        if steps and steps[-1].index is None:  # `value` stands for all types of `value[x]`
+            for parent in self._find(start, steps[:-1]):
+                for key in choice_keys(parent.type, steps[-1].name):
+                    self._remove(parent, [steps[-1]._replace(name=key)])
 
     def transform(self, path: Path, function: Callable[[str], str], scope: Node | None) -> None:
         """Change the values at a path, as `set` does."""
-        steps = paired(path.steps)
-        for node in self._find(self._start(path, scope), steps):
+        start, steps = self._start(path, scope), paired(path.steps)
+        _check_bundle(start, steps)
+        for node in self._find(start, steps):
             _check_single(node, steps)
             if text := node.element.text():
                 self._set(node, function(text))
@@ -135,7 +152,7 @@ class FhirDraft:
             levels.setdefault(node.depth, []).append(node)
         for depth in sorted(levels, reverse=True):
             for node in levels[depth]:
-                if not (node.type.is_resource or node.element.text() or any(node.element.names())):
+                if _is_empty(node):
                     node.element.remove()
             for parent, name in {
                 (node.parent.element, node.name): None for node in levels[depth] if node.parent
@@ -147,6 +164,10 @@ class FhirDraft:
 
     def _start(self, path: Path, scope: Node | None) -> Node:
         return scope if path.is_relative and scope is not None else self._root
+
+    def _reserve(self, start: Node, steps: Steps) -> None:
+        if appending := appending_steps(steps):
+            self._reserved.update(node.element for node in self._create(start, paired(appending)))
 
     def _text(self, start: Node, steps: Sequence[Step]) -> str:
         """Return the value at a path without wildcards."""
@@ -173,6 +194,10 @@ class FhirDraft:
             return []
         index = ALL if step.index is None else step.index
         elements = pick(parent.element.children(step.name), index, self._budget)
+        if index == ALL and self._reserved:
+            elements = [
+                item for item in elements if item not in self._reserved or item.text() or any(item.names())
+            ]
         return [_node(parent, step.name, element) for element in elements]
 
     def _create(self, start: Node, steps: Sequence[Step]) -> list[Node]:
@@ -278,6 +303,28 @@ def _node(parent: Node, name: str, element: Element) -> Node:
     if type_.is_resource:
         type_ = find_type(element.resource_type)
     return Node(element, type_, parent, name, parent.depth + 1)
+
+
+def _is_empty(node: Node) -> bool:
+    """Return whether an element has no content. An extension needs more than its URL (rule ext-1)."""
+    if node.type.is_resource or node.element.text():
+        return False
+    names = set(node.element.names())
+    if node.name == "modifierExtension" and names and names <= _EXTENSION_HEAD:
+        raise ValueError(
+            "found a modifierExtension without a value after the last step, expected one: it changes the "
+            "meaning of the resource, so only a step that names it can remove it"
+        )
+    return not names or (node.name == "extension" and names <= _EXTENSION_HEAD)
+
+
+def _check_bundle(start: Node, steps: Sequence[Step]) -> None:
+    """Raise ValueError if a path is meant for the resources in a Bundle, which it would silently miss."""
+    if start.type.path == "Bundle" and steps and steps[0].name not in start.type.keys:
+        raise ValueError(
+            f"found a Bundle, expected a type with the element {steps[0].name}: start the path with "
+            f"entry[*].resource, or limit the step with `when` and {TYPE}"
+        )
 
 
 def _check_index(node: Node, step: Step) -> None:

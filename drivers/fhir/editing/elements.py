@@ -85,6 +85,11 @@ def child_type(parent_type: ValueType, name: str) -> ValueType:
     return parent_type.keys[name].type
 
 
+def choice_keys(parent_type: ValueType, name: str) -> list[str]:
+    """Return the elements that `name[x]` stands for, such as `valueString` for `value`."""
+    return [key for key, child in parent_type.keys.items() if child.name == name and key != name]
+
+
 def is_literal(type_: ValueType) -> bool:
     """Return whether JSON writes the values of a primitive type without quotes."""
     return not type_.names.isdisjoint(("boolean", "integer", "decimal"))

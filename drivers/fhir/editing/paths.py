@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from difflib import get_close_matches
 from functools import lru_cache
 from typing import NamedTuple
 
-from drivers.fhir.editing.elements import TYPE, check_value, child_type, resource_types
+from drivers.fhir.editing.elements import TYPE, check_value, child_type, choice_keys, resource_types
 from drivers.fhir.fhirpath.model import ValueType
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from gateway.core.document_editing import PathUse
+from gateway.core.pattern import EXCLUDE, glob
 from gateway.pipeline.translate.json_editing import paths
 from gateway.pipeline.translate.json_editing.paths import Path, Steps
 
@@ -25,10 +26,11 @@ class Step(NamedTuple):
 
 def compile_path(text: str, use: PathUse, each: str) -> Path:
     """Compile a path for `EditableKind.edit_path`. Raises ValueError if no R4 resource can have it."""
-    path = paths.compile_path(text, use, each)
+    is_removed = use == "remove"
+    path = paths.compile_path(text.removesuffix("[x]") if is_removed else text, use, each)
     if path.steps[-1:] == (TYPE,) and use != "read":
         raise ValueError(f"found {text!r}, expected another element: only a map can change the type")
-    search = _Search()
+    search = _Search(allows_choice=is_removed)
     if next(search.types(path), None) is None:
         raise ValueError(f"found {text!r}, expected {search.expected()}")
     return path
@@ -43,6 +45,16 @@ def check_text(path: Path, text: str) -> None:
         except ValueError as error:
             errors.append(error)
     raise errors[0]
+
+
+def check_condition(path: Path, patterns: Sequence[str]) -> None:
+    """Raise ValueError if a pattern for the type of a resource matches none."""
+    for pattern in patterns if path.steps[-1:] == (TYPE,) else ():
+        name = pattern.removeprefix(EXCLUDE)
+        if not any(map(glob(name).fullmatch, RESOURCE_TYPES)):
+            similar = get_close_matches(name[:1].upper() + name[1:], RESOURCE_TYPES, 1)
+            hint = f" (did you mean {similar[0]}?)" if similar else ""
+            raise ValueError(f"found {name!r}, expected a resource type of FHIR R4{hint}")
 
 
 @lru_cache(maxsize=1024)
@@ -62,7 +74,8 @@ def paired(steps: Steps) -> tuple[Step, ...]:
 class _Search:
     """Finds the types that a path can have, and remembers how far a wrong path leads."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, allows_choice: bool = False) -> None:
+        self._allows_choice = allows_choice  # the last step can be `value` for all types of `value[x]`
         self._depth = (-1, False)  # steps that were valid, and whether the next name was
         self._step = Step("", None, is_extras=False)
         self._names: set[str] = set()
@@ -96,6 +109,12 @@ class _Search:
         elif type_.is_resource and type_.is_abstract:
             for concrete in resource_types():
                 yield from self._follow(concrete, steps, depth, scope)
+        elif (
+            self._allows_choice
+            and steps[depth:] == [(step.name, None, False)]
+            and choice_keys(type_, step.name)
+        ):
+            yield type_
         elif (child := type_.keys.get(step.name)) is None or (step.is_extras and not child.type.is_primitive):
             self._record(step, (depth, False), type_)
         elif child.is_list == (step.index is not None) or (child.is_list and is_last):

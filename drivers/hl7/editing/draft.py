@@ -1,7 +1,8 @@
 """An HL7 v2 message that is being edited.
 
 `set`, `copy` and `remove` act on everything at a path: `PID-3` is the field with all its repetitions.
-`texts` and `transform` act on the value that a route reads there: the first subcomponent.
+`texts` and `transform` act on the value that a route reads there: the first subcomponent, or
+all of a text field.
 """
 
 from __future__ import annotations
@@ -10,11 +11,13 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from drivers.hl7.editing.coding import ISO_2022, Coding, declared_coding, target_coding
-from drivers.hl7.editing.escapes import escaped, recoded, rewritten
+from drivers.hl7.editing.escapes import escaped, recoded, rewritten_text
 from drivers.hl7.editing.paths import (
     ALL,
+    COMPONENT,
     FIELD,
     REPETITION,
+    REQUIRED_FIELDS,
     SEGMENT,
     SUBCOMPONENT,
     Path,
@@ -23,6 +26,7 @@ from drivers.hl7.editing.paths import (
 )
 from drivers.hl7.editing.tree import Place, Tree
 from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
+from drivers.hl7.wire.definitions import FIELD_TYPES
 from drivers.hl7.wire.message import DELIMITER_FIELDS, NULL, unescape
 from gateway.core.document_editing import Content
 
@@ -35,6 +39,8 @@ WRITTEN_BYTES_MAX: Final = 256 << 20
 _CHARACTER_SET: Final = compile_path("MSH-18", "write", "")
 _SWITCHING: Final = compile_path("MSH-20", "write", "")  # how a text switches between character sets
 _NULL: Final = NULL.encode()
+# by OBX-2; some senders label coded values as ST, so its components stay separate
+_TEXT_DEPTHS: Final = {"TX": REPETITION, "FT": REPETITION, "ST": COMPONENT}
 
 
 class Hl7Draft:
@@ -48,6 +54,9 @@ class Hl7Draft:
         self._tree: Final = Tree(b"".join(content.chunks()) if content.data is None else content.data)
         self._is_changed = False
         self._written_bytes = 0
+        # Fields whose type `finish` checks, by path and segment. A later step may still correct them.
+        self._typed: Final[dict[tuple[Path, int], None]] = {}
+        self._required: Final = [field for field in REQUIRED_FIELDS if self._tree.text_at(0, field - 1)]
 
     def scopes(self, path: Path) -> Sequence[Place]:
         """Return the segments or the non-empty repetitions at a path."""
@@ -56,7 +65,8 @@ class Hl7Draft:
     def texts(self, path: Path, scope: Place | None) -> Sequence[str]:
         """Return the values at a path. As in routes, invalid bytes become replacement characters.
 
-        A wildcard gives an empty text for each segment without a value.
+        A wildcard gives an empty text for each segment without a value. If the first value is empty but
+        later ones are not, the text is everything at the path, so that the field does not count as empty.
         """
         tree = self._tree
         if _is_delimiter_field(path):
@@ -69,9 +79,8 @@ class Hl7Draft:
         texts = []
         for position in tree.find_segments(path, scope):
             places = tree.find(path, position, scope)
-            for value in [tree.read(tree.first_value(place)).rstrip(b" ") for place in places] or [b""]:
-                raw = "" if value == _NULL else value.decode(codec, "replace")
-                texts.append(unescape(raw, tree.delimiters, codec))
+            values = [self._compared(path, place) for place in places] or [b""]
+            texts += [unescape(value.decode(codec, "replace"), tree.delimiters, codec) for value in values]
         return texts if ALL in {path.occurrence, path.repetition} else list(filter(None, texts))
 
     def set(self, path: Path, text: str, scope: Place | None) -> None:
@@ -97,6 +106,8 @@ class Hl7Draft:
         # Read all sources first, because a target can also be the source of another one.
         writes = [write for at in positions for write in self._copies(target, source, at, scope)]
         for place, data in writes:
+            if self._tree.read(place) != data and target.component <= 1:
+                self._typed[target, place.position] = None
             self._write(place, data)
         self._follow_character_set(target)
 
@@ -113,13 +124,16 @@ class Hl7Draft:
     def transform(self, path: Path, function: Callable[[str], str], scope: Place | None) -> None:
         """Change the values at a path, and keep the components and repetitions after them."""
         tree = self._tree
-        for place in map(tree.first_value, self._find_to_write(path, scope)):
+        for found in self._find_to_write(path, scope):
+            place = self._value(path, found)
             data = tree.read(place).rstrip(b" ")
             if not data or data == _NULL:
                 continue
             raw = tree.coding.decode(data)
-            result = rewritten(raw, function, tree.delimiters, tree.coding.codec)
+            result = rewritten_text(raw, function, tree.delimiters, tree.coding.codec)
             if result != raw:
+                if not self._type_error(path, place.position):
+                    self._typed[path, place.position] = None
                 self._write(place, tree.coding.encode(result))
         self._follow_character_set(path)
 
@@ -142,7 +156,46 @@ class Hl7Draft:
 
     def finish(self) -> Content:
         """Return the edited message, or the original content if nothing has changed."""
+        for path, position in self._typed:
+            if error := self._type_error(path, position):
+                raise ValueError(
+                    f"{self._label(position, path.field - (position == 0))} after the last step: {error}"
+                )
+        for field in self._required:
+            if not self._tree.text_at(0, field - 1):
+                raise ValueError(f"found MSH-{field} empty after the last step, expected a value")
         return Content.joined(list(self._tree.pieces())) if self._is_changed else self._content
+
+    def _value(self, path: Path, place: Place) -> Place:
+        """Return the first value at a place. Text has no parts, so an unescaped delimiter does not end it."""
+        tree, depth = self._tree, SUBCOMPONENT
+        if not path.component:
+            field = tree.names[place.position], path.field
+            type_ = tree.text_at(place.position, 2) if field == ("OBX", 5) else ""
+            depth = REPETITION if field == ("NTE", 3) else _TEXT_DEPTHS.get(type_, depth)
+        return tree.first_value(place, depth)
+
+    def _compared(self, path: Path, place: Place) -> bytes:
+        """Return the bytes that a condition compares."""
+        tree = self._tree
+        value = tree.read(self._value(path, place)).rstrip(b" ")
+        if value and value != _NULL:
+            return value
+        whole = tree.read(place)
+        return whole if whole.replace(_NULL, b"").strip(b" " + b"".join(tree.separators)) else b""
+
+    def _type_error(self, path: Path, position: int) -> str:
+        """Return why a standard field for a number or a time is invalid, or an empty string."""
+        tree = self._tree
+        if tree.segments[position] is None or path.field not in dict(FIELD_TYPES.get(path.segment, ())):
+            return ""
+        field = Path(path.text, path.segment, 0, path.field, 0, 0, 0, FIELD)
+        try:
+            for place in tree.find(field, position, None):
+                check_text(field, tree.read(tree.first_value(place))[:100].strip().decode("latin-1"))
+        except ValueError as error:
+            return str(error)
+        return ""
 
     def _find(self, path: Path, scope: Place | None) -> list[Place]:
         tree = self._tree

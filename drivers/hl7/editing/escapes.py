@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -44,6 +45,26 @@ def rewritten(raw: str, function: Callable[[str], str], delimiters: Delimiters, 
     return _between_unchanged(pieces, result, delimiters)
 
 
+def rewritten_text(raw: str, function: Callable[[str], str], delimiters: Delimiters, codec: str) -> str:
+    """Like `rewritten`, for a text field in which the sender has left delimiters unescaped.
+
+    They stay as they are if the change does not involve them.
+    """
+    pieces = re.split(
+        f"([{re.escape(delimiters.component + delimiters.subcomponent)}])", raw, maxsplit=SEQUENCES_MAX
+    )
+    if len(pieces) == 1 or delimiters.escape == delimiters.subcomponent:
+        return rewritten(raw, function, delimiters, codec)
+    text = unescape(raw, delimiters, codec)
+    if (result := function(text)) == text:
+        return raw
+    with suppress(ValueError):  # a table has the whole value, but not its pieces
+        pieces[::2] = [piece and rewritten(piece, function, delimiters, codec) for piece in pieces[::2]]
+        if unescape(joined := "".join(pieces), delimiters, codec) == result:
+            return joined
+    return rewritten(raw, function, delimiters, codec)
+
+
 def recoded(data: bytes, delimiters: Delimiters, source: Coding, target: Coding) -> bytes:
     """Convert a field to another character set, including the text in its X, C and M sequences."""
     raw = source.decode(data)
@@ -66,6 +87,11 @@ def recoded(data: bytes, delimiters: Delimiters, source: Coding, target: Coding)
 
 def _escape(text: str, delimiters: Delimiters) -> str:
     result = escape(text, delimiters)
+    if result != text and delimiters.escape == delimiters.subcomponent:
+        raise ValueError(
+            f"found a text that needs escaping, and {delimiters.escape} as the escape character in MSH-2, "
+            "where it may mean the subcomponent separator, expected all four encoding characters"
+        )
     mark = delimiters.truncation
     return result.replace(mark, f"{delimiters.escape}P{delimiters.escape}") if mark else result
 

@@ -13,8 +13,9 @@ from gateway.core.document_editing import PathUse
 
 ALL: Final = -1  # the index `[*]`
 SEGMENT, FIELD, REPETITION, COMPONENT, SUBCOMPONENT = range(5)  # the depths at which a path can end
+REQUIRED_FIELDS: Final = (9, 10)  # of MSH: without them, a receiver cannot process or acknowledge a message
 _PATH: Final = re.compile(
-    r"([A-Z][A-Z0-9]{2}|[A-Z][A-Z0-9]?\*)(?:\[([1-9]\d{0,4}|\*)\])?"
+    r"(Z[A-Z0-9]{1,7}|[A-Z][A-Z0-9]{2}|[A-Z][A-Z0-9]?\*)(?:\[([1-9]\d{0,4}|\*)\])?"
     r"(?:-([1-9]\d{0,2})(?:\[([1-9]\d{0,3}|\*)\])?(?:\.([1-9]\d{0,2})(?:\.([1-9]\d{0,2}))?)?)?",
     re.ASCII,
 )
@@ -56,6 +57,17 @@ def check_text(path: Path, text: str) -> None:
     for field, name in FIELD_TYPES.get(path.segment, ()):
         if field == path.field and not VALUE_TYPES[name].is_valid(text):
             raise ValueError(f"found another kind of text, expected {VALUE_TYPES[name].expected}")
+
+
+def text_warning(text: str) -> tuple[str, str] | None:
+    """Return what was found and what was expected, if a text has one of the usual delimiters."""
+    found = [char for char in "|^~\\&" if char in text]
+    if not found:
+        return None
+    return (
+        f"{' '.join(found)} in a text, which is sent escaped (^ as \\S\\) and separates nothing",
+        "a path for each component or repetition, such as MSH-9.1 and MSH-9.2, unless it is meant as text",
+    )
 
 
 def _absolute(text: str, scope: Path | None) -> str:
@@ -105,3 +117,5 @@ def _check_use(path: Path, use: PathUse) -> None:
         raise ValueError(f"found {path.text!r}, expected segments other than MSH, which every message needs")
     if path.field in DELIMITER_FIELDS:
         raise ValueError(f"found {path.text!r}, expected MSH fields from 3 upwards: delimiters cannot change")
+    if use == "remove" and path.field in REQUIRED_FIELDS and path.component <= 1 and path.segment == "MSH":
+        raise ValueError(f"found {path.text!r}, expected another field: every message needs MSH-{path.field}")

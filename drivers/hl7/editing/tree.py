@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from drivers.hl7.editing.coding import declared_coding
 from drivers.hl7.editing.lines import split_lines
-from drivers.hl7.editing.paths import ALL, FIELD, REPETITION, SEGMENT, Path
-from drivers.hl7.groups import SegmentGroups
-from drivers.hl7.wire.message import Message
+from drivers.hl7.editing.paths import ALL, FIELD, REPETITION, SEGMENT, SUBCOMPONENT, Path
+from drivers.hl7.editing.relations import AmbiguousError, Relations
+from drivers.hl7.editing.structures import structure_of
 
 # Limit (HL7): Segments, fields, repetitions and components that the edit of one message splits or visits.
 # Beyond: The message is dead-lettered.
@@ -35,7 +34,8 @@ class Tree:
 
     def __init__(self, data: bytes) -> None:
         """Raises ValueError if `data` is not exactly one message."""
-        self.delimiters, self.start, segments, self._ends, self.names, self._frame_end = split_lines(data)
+        lines = split_lines(data)
+        self.delimiters, self.start, segments, self._ends, self.names, self._frame_end, self._doubtful = lines
         self.segments: Final[Parts] = segments
         self.coding = declared_coding(segments[0], self.delimiters)
         field, component, repetition, _, subcomponent, _ = self.delimiters
@@ -43,7 +43,8 @@ class Tree:
         self.separators: Final = [char.encode() for char in (field, repetition, component, subcomponent)]
         self._positions: Final[dict[str, list[int]]] = {}
         self._prefixed: Final[dict[str, set[str]]] = {}
-        self._groups: SegmentGroups | None = None
+        self._relations: Relations | None = None
+        self._has_returns: Final = b"\r" in data
         self._budget = PARTS_MAX
 
     def find_segments(self, path: Path, scope: Place | None) -> Sequence[int]:
@@ -51,10 +52,12 @@ class Tree:
         if scope is not None and path.is_in_segment:
             return () if self.segments[scope.position] is None else (scope.position,)
         is_all = path.occurrence == ALL or not (path.occurrence or path.field)
+        if "*" in path.segment:
+            self._check_custom(path.segment[:-1])
         if scope is None or path.occurrence > 0 or path.segment == "MSH":
             positions: Iterable[int] = self._named(path.segment)
         else:
-            positions = self._in_group(path, scope.position, is_all=is_all)
+            positions = self._related(path, scope.position, is_all=is_all)
         present = []
         for position in positions:
             self._spend(1)
@@ -88,9 +91,9 @@ class Tree:
             place.parts[place.at] = parts
         return parts
 
-    def first_value(self, place: Place) -> Place:
-        """Return the first subcomponent below a place, which is the value that a route reads there."""
-        while place.depth < len(self.separators):
+    def first_value(self, place: Place, depth: int = SUBCOMPONENT) -> Place:
+        """Return the first part at `depth` below a place. The subcomponent is what a route reads there."""
+        while place.depth < depth:
             item = place.parts[place.at]
             if not isinstance(item, list) and (not item or (len(item) < 100 and item.isalnum())):
                 break
@@ -105,9 +108,17 @@ class Tree:
         """Return the bytes of a place."""
         return self._join(place.parts[place.at], place.depth)
 
+    def text_at(self, position: int, at: int, component: int = 0) -> str:
+        """Return a component of the part `at` of a segment, for fields that hold an ASCII code."""
+        fields = self._child(Place(position, self.segments, position, SEGMENT), at, creates=False)
+        components = self.read(fields[0]).split(self.separators[REPETITION], 2) if fields else []
+        return b"".join(components[component : component + 1]).strip().decode("latin-1")
+
     def check_complete(self, path: Path, position: int) -> None:
         """Raise ValueError if the path's field may continue on a following line that is not a segment."""
-        if self.names[position + 1 : position + 2] != [""]:
+        after = position + 1
+        is_after_line_feed = after in self._doubtful and self._ends[position] == b"\n"
+        if self.names[after : after + 1] != [""] and not (is_after_line_feed and self._has_returns):
             return
         count = len(self.children(Place(position, self.segments, position, SEGMENT)))
         if path.depth == SEGMENT or path.field - (position == 0) >= count - 1:
@@ -191,22 +202,40 @@ class Tree:
             self._prefixed[name] = {candidate for candidate in self.names if candidate.startswith(name[:-1])}
         return self._prefixed[name]
 
-    def _in_group(self, path: Path, position: int, *, is_all: bool) -> Iterator[int]:
-        """Yield the path's segments that belong to the same order or patient as the one at `position`.
-
-        If only one is wanted, start with the nearest one before it. Whole segments, which a step removes,
-        are never taken from an enclosing group.
-        """
-        if self._groups is None:
-            self._groups = SegmentGroups(Message(self.delimiters, self.names, "ascii"))
+    def _related(self, path: Path, position: int, *, is_all: bool) -> list[int]:
+        """Return the path's segments that belong to the one at `position`. Raises ValueError if in doubt."""
+        if self._relations is None:
+            code, event = (self.text_at(0, 8, component) for component in (0, 1))
+            self._relations = Relations(self.names, structure_of(code, event))
+        found: list[int] = []
+        is_removed, is_prefix, own = path.depth == SEGMENT, "*" in path.segment, self.names[position]
         for name in self._matching(path.segment):
+            try:
+                positions = self._relations.find(name, position, is_removed=is_removed, is_prefix=is_prefix)
+            except AmbiguousError:
+                raise ValueError(
+                    f"found no way to tell which {path.segment} belongs to this {own} alone, expected the "
+                    f"standard structure of the type in MSH-9: use an index such as {name[:3]}[1], or a map"
+                ) from None
+            self._spend(1 + len(positions))
+            found += [at for at in positions if self.segments[at] is not None]
+        if len(found) > 1 and not is_all:
+            raise ValueError(
+                f"found {len(found)} {path.segment} segments that belong to this {own}, expected one: use "
+                f"{path.segment}[*], or `each: {path.segment}`"
+            )
+        return sorted(found)
+
+    def _check_custom(self, prefix: str) -> None:
+        """Raise ValueError if a line that starts with the prefix may be text after a line break."""
+        for at, start in self._doubtful.items():
             self._spend(1)
-            positions = self._named(name)
-            indexes = self._groups.indexes(name, position, is_strict=path.depth == SEGMENT)
-            start = indexes.start
-            if not is_all:
-                start = max(start, bisect_right(positions, position, start, indexes.stop) - 1)
-            yield from map(positions.__getitem__, range(start, indexes.stop))
+            if start.startswith(prefix.encode()) and self.segments[at] is not None:
+                raise ValueError(
+                    f"found a line at segment {at + 1} that may be text after a line break, expected a name "
+                    "of three characters after the segment terminator: the sender must escape line breaks. "
+                    "If it is a segment, remove it by its full name in an earlier step"
+                )
 
     def _spend(self, count: int) -> None:
         self._budget -= count

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import combinations
+from itertools import combinations, product
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +16,7 @@ from gateway.config.tree import Mapping, Node, Scalar, Sequence
 from gateway.core.document_editing import EditableKind
 from gateway.core.document_envelope import ENVELOPE_PATHS
 from gateway.core.errors import PathPart, split_found_expected
+from gateway.features.documents.edit_warnings import step_warnings
 from gateway.features.documents.envelope_checks import envelope_errors
 from gateway.features.documents.route_overlap import are_disjoint
 from gateway.features.documents.routes import where_of
@@ -42,12 +43,15 @@ def _children(node: Node, key: str) -> list[Node]:
 def read_tables(reading: Reading, routes: list[DocumentRoute]) -> LookupTables:
     """Read the tables of all `lookup` steps. A table with errors is reported, and returned empty."""
     tables: dict[TableColumns, dict[str, str]] = {}
-    for number, route in enumerate(routes):
-        for index, step in enumerate(route.edit or ()):
-            for name, lookup in (step.lookup or {}).items():
-                if lookup.columns not in tables:
-                    path = ("routes", number, "edit", index, "lookup", name)
-                    tables[lookup.columns] = _read_table(reading, lookup, path)
+    uses = [
+        (lookup, ("routes", number, "edit", index, "lookup", name))
+        for number, route in enumerate(routes)
+        for index, step in enumerate(route.edit or ())
+        for name, lookup in (step.lookup or {}).items()
+    ]
+    for lookup, path in sorted(uses, key=lambda use: use[0].missing != "keep"):  # `keep` has more warnings
+        if lookup.columns not in tables:
+            tables[lookup.columns] = _read_table(reading, lookup, path)
     return tables
 
 
@@ -76,6 +80,13 @@ def check_edits(reading: Reading, spec: DocumentsSpec) -> None:
         if route.edit:
             for path, found, expected in _edit_errors(reading, spec, route):
                 reading.error(("routes", number, "edit", *path), found, expected)
+            kinds = [
+                reading.host.kinds.document_types.get(name) for name in route.carried_types(spec.sources)
+            ]
+            for index, step in enumerate(route.edit):
+                for item in step_warnings(step, kinds, spec.tables):
+                    reading.warning(("routes", number, "edit", index, *item.path), item.found, item.expected)
+            _warn_of_discarded_fields(reading, spec, number)
     unmapped = [(number, route) for number, route in enumerate(spec.routes) if route.map is None]
     for (number, route), (later_number, later) in combinations(unmapped, 2):
         if route.edit_id != later.edit_id and (names := _shared_destinations(spec, route, later)):
@@ -87,6 +98,23 @@ def check_edits(reading: Reading, spec: DocumentsSpec) -> None:
                 "one version of a document for each destination: use one route with `when` in its steps, or "
                 "separate the routes by `from`, `type`, or `where` on the same path without [*]",
             )
+
+
+def _warn_of_discarded_fields(reading: Reading, spec: DocumentsSpec, number: int) -> None:
+    """Warn of steps whose result a destination of the route removes or overwrites."""
+    route = spec.routes[number]
+    models = {name: spec.destinations[name].model for name in route.to if name in spec.destinations}
+    for index, step in enumerate(route.edit or ()):
+        writes = {"set": step.set_to, "copy": step.copy_from, "lookup": step.lookup, "replace": step.replace}
+        for key, paths in writes.items():
+            for path, name in product(paths or (), models):
+                with suppress(ValueError):  # an invalid path is already reported
+                    if setting := models[name].discards_edit(path, each=step.each):
+                        reading.warning(
+                            ("routes", number, "edit", index, key, path),
+                            f"a value for {path}, which `{setting}` of {name} discards after the edit",
+                            "a field that it keeps",
+                        )
 
 
 def _edit_errors(

@@ -317,6 +317,7 @@ class RunningDestination:
     ) -> None:
         """`publish` is used if the destination is an uplink. `admit` processes an ADT message."""
         self._translations: Final = translations
+        self.activity = 0  # changes while a large document is edited or sent
         self._partial: dict[Position, PartialDelivery] = {}  # progress of the documents in flight
         self.spec: Final = spec
         self.transport: Final[DocumentDestination] = (
@@ -384,9 +385,18 @@ class RunningDestination:
             label=stored.label,
             file_name=stored.file_name,
             may_be_repeated=_may_be_duplicate(delivery),
-            chunks=lambda: store.spool.chunks(stored.document),
+            chunks=lambda: self._counted(store.spool.chunks(stored.document)),
             file=store.spool.path_of(stored.document),
+            on_progress=self._record_activity,
         )
+
+    def _counted(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        for chunk in chunks:
+            yield chunk
+            self._record_activity()
+
+    def _record_activity(self) -> None:
+        self.activity += 1
 
     async def _translate_delivery(self, delivery: Delivery, translation: Translation) -> PartialDelivery:
         """Return the delivery of a document's mapped parts.
@@ -394,13 +404,17 @@ class RunningDestination:
         Raises `ValueError` if a map rejects the document.
         """
         stored, store = delivery.stored, self._service.require_open()[0]
-        partial_delivery = self._partial.get(stored.position)
-        if partial_delivery is None:
+        partial_delivery, generation = self._partial.get(stored.position), self._translations.generation
+        if partial_delivery is None or partial_delivery.generation != generation:
             chunks = partial(store.spool.chunks, stored.document)
             parts = await self._translations.written(
                 stored, translation, chunks, needs_topic=self.spec.driver == UPLINK
             )
-            partial_delivery = PartialDelivery(parts, may_be_repeated=_may_be_duplicate(delivery))
+            partial_delivery = (
+                PartialDelivery(parts, may_be_repeated=_may_be_duplicate(delivery), generation=generation)
+                if partial_delivery is None
+                else partial_delivery.updated(parts, generation)
+            )
             in_flight = {position: other for position, other in self._partial.items() if not other.is_tried}
             self._partial = {**in_flight, stored.position: partial_delivery}
         return partial_delivery

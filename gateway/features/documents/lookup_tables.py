@@ -22,6 +22,7 @@ from gateway.pipeline.plan.tables.workbook import Row, is_workbook
 # Beyond: The configuration is rejected.
 ROWS_MAX: Final = 1_000_000
 _SEPARATORS: Final = ",;\t|"
+_USUAL_TITLES: Final = frozenset({"old", "from", "key", "source", "local", "code", "input"})
 _SAMPLE_CHARACTERS: Final = 100_000
 _SEPARATOR_LINE: Final = re.compile(r'"?sep=(.)"?\r?\n')  # tells Excel the separator
 _SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|NV|WERT!|BEZUG!)")
@@ -65,11 +66,14 @@ def _table(rows: Iterator[Row], lookup: Lookup, warn: Callable[[str, str], None]
     while titles and not titles[-1]:
         titles.pop()
     key_index, value_index = _columns(titles, lookup)
-    if lookup.key is None and lookup.value is None and re.search(r"\d", "".join(titles)):
-        warn(
-            f"digits in the first row of {name}, which is read as the header and not looked up",
-            "a header such as old,new, or `key` with the title of a column",
-        )
+    if lookup.key is None and lookup.value is None:
+        expected = "a header such as old,new, or `key` with the title of a column"
+        if re.search(r"\d", "".join(titles)):
+            warn(
+                f"digits in the first row of {name}, which is read as the header and not looked up", expected
+            )
+        elif lookup.missing == "keep" and titles[0].casefold() not in _USUAL_TITLES:  # no error would show it
+            warn(f"a first row in {name} that may be data, but is read as the header", expected)
     table: dict[str, str] = {}
     first_rows: dict[str, int] = {}
     for count, row in enumerate(rows, 1):

@@ -43,6 +43,7 @@ class DocumentTranslations:
         self._translators: dict[str, DocumentTranslator] = {}
         self._zones = SourceZones({})
         self.edits = RouteEdits(_NO_ROUTES, types)
+        self.generation = 0  # increases with each configuration
         self._worker: Worker | None = None  # None until the first translation
 
     def __bool__(self) -> bool:
@@ -53,6 +54,7 @@ class DocumentTranslations:
 
         `patients` has the assignment of devices to patients.
         """
+        self.generation += 1
         self._zones = SourceZones(section.sources)
         self.edits = RouteEdits(section, self._types)
         self._translators = {
@@ -171,14 +173,30 @@ class PartialDelivery:
     After an interruption, only the rest is sent.
     """
 
-    def __init__(self, parts: Mapping[int, OutgoingDocument], *, may_be_repeated: bool) -> None:
+    def __init__(
+        self, parts: Mapping[int, OutgoingDocument], *, may_be_repeated: bool, generation: int = 0
+    ) -> None:
         """`may_be_repeated` is true if a crash left it unknown how many parts have arrived."""
         self._waiting: Final = dict(parts)
+        self.generation = generation  # the `DocumentTranslations.generation` that wrote the parts
+        self._numbers: Final = frozenset(parts)
         self._total: Final = len(parts)
         self._rejected: Final[dict[int, tuple[str, OutgoingDocument]]] = {}
         self._tried = set(parts) if may_be_repeated else set[int]()
         # waiting parts whose confirmation is pending
         self._unconfirmed: Final[dict[int, ConfirmationFollows]] = {}
+
+    def updated(self, parts: Mapping[int, OutgoingDocument], generation: int) -> PartialDelivery:
+        """Return the delivery that continues with the parts that a new configuration has written.
+
+        Delivered parts are not sent again, unless the number of parts has changed.
+        """
+        if parts.keys() != self._numbers:
+            return PartialDelivery(parts, may_be_repeated=bool(self._tried), generation=generation)
+        self.generation = generation
+        self._waiting.update({number: parts[number] for number in self._waiting})
+        self._rejected.update({number: (why, parts[number]) for number, (why, _) in self._rejected.items()})
+        return self
 
     async def send(self, send: Callable[[OutgoingDocument], Awaitable[str | None]]) -> str | None:
         """Send all remaining parts with `send`, and return or raise like `DocumentDestination.send`.

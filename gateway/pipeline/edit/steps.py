@@ -10,7 +10,16 @@ from typing import Final, NamedTuple, TypeAlias
 
 from gateway.config.document_edits import EditStep, Lookup, LookupTables, Replacement
 from gateway.core.document import BinaryKind
-from gateway.core.document_editing import Content, Draft, EditableKind, EditPath, PathUse, Scope
+from gateway.core.document_editing import (
+    ConditionCheckingKind,
+    Content,
+    CopyCheckingKind,
+    Draft,
+    EditableKind,
+    EditPath,
+    PathUse,
+    Scope,
+)
 from gateway.core.document_envelope import ENVELOPE_PATHS, NO_ENVELOPE
 from gateway.core.document_paths import DocumentFilter
 from gateway.core.errors import PathPart, Problem, StorageError, split_found_expected
@@ -167,7 +176,11 @@ class _StepCompiler:
             if name in wanted:
                 continue
             with self._reporting("when", name):
-                conditions.append(_Condition(name, self._path(name, "read"), Where([(name, patterns)])))
+                path = self._path(name, "read")
+                kind: object = self._kind
+                if isinstance(kind, ConditionCheckingKind):
+                    kind.check_condition(path, patterns)
+                conditions.append(_Condition(name, path, Where([(name, patterns)])))
         return _Step(step.each, each, envelope, conditions, list(self._actions()))
 
     def _actions(self) -> Iterator[tuple[str, _Action]]:
@@ -183,7 +196,7 @@ class _StepCompiler:
                 if source in ENVELOPE_PATHS:
                     yield title, partial(_copy_envelope, path, source)
                 else:
-                    yield title, partial(_copy, path, self._path(source, "read"))
+                    yield title, partial(_copy, path, self._copy_source(path, source))
         for index, name in enumerate(step.remove or ()):
             with self._reporting("remove", index):
                 yield f"remove {name}", partial(_remove, self._path(name, "remove"))
@@ -196,6 +209,13 @@ class _StepCompiler:
             with self._reporting("charset"):
                 self._kind.check_character_set(step.charset)
                 yield "charset", partial(_recode, step.charset)
+
+    def _copy_source(self, target: EditPath, name: str) -> EditPath:
+        source = self._path(name, "read")
+        kind: object = self._kind
+        if isinstance(kind, CopyCheckingKind):
+            kind.check_copy(target, source)
+        return source
 
     def _lookup(self, path: EditPath, lookup: Lookup) -> _Action:
         translate = partial(_look_up, self._tables[lookup.columns], lookup)

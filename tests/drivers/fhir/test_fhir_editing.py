@@ -139,6 +139,30 @@ def edited(request):
             patient(name=[{"family": "A"}, {"family": "B"}]),
             patient(name=[{"family": "A", "text": "A"}, {"family": "B", "text": "B"}]),
         ),
+        (
+            [{"copy": {"name[+].text": "id"}}, {"set": {"name[-1].use": "old"}}],
+            named(use="usual"),
+            patient(name=[{"use": "usual"}, {"use": "old"}]),
+        ),
+        (
+            [{"copy": {"name[+].text": "id", "name[-1].family": "id"}}, {"set": {"name[*].use": "old"}}],
+            named(family="A"),
+            named(family="A", use="old"),
+        ),
+        ([{"set": {"name[+].text": "", "name[-1].family": ""}}], named(family="A"), named(family="A")),
+        ([{"copy": {"meta.tag[+].code": "id"}}], patient(), patient()),
+        (
+            [{"when": {"name[*].text": "!A"}, "remove": "name"}],
+            patient(name=[{"text": "A"}, {"use": "old"}]),
+            patient(),
+        ),
+        ([{"remove": "deceased"}], patient(deceasedBoolean=False), patient()),
+        (
+            [{"remove": "entry[*].resource.value[x]"}],
+            bundle(observation(valueInteger=1)),
+            bundle(observation()),
+        ),
+        ([{"remove": "extension[0].valueString"}], patient(**EXTRAS), patient()),
         ([{"lookup": {"gender": "t.csv"}}], patient(gender="M"), patient(gender="male")),
         (
             [
@@ -187,6 +211,12 @@ def test_steps(edited, steps, before, after):
             "found the type HumanName, expected Address",
         ),
         ({"copy": {"name[0].text": "name[0].given"}}, named(given=["SECRET", "B"]), "found 2 values"),
+        ({"remove": "telecom"}, bundle(patient()), "start the path with entry[*].resource"),
+        (
+            {"remove": "modifierExtension[0].value[x]"},
+            patient(modifierExtension=EXTRAS["extension"]),
+            "without a value",
+        ),
         ({"set": {"contained[0].id": "a"}}, patient(), "only a map can create it"),
         ({"lookup": {"name[0]": "t.csv"}}, named(text="SECRET"), "found the type HumanName"),
     ],
@@ -202,6 +232,7 @@ def test_a_step_that_cannot_apply_says_why_without_content(edited, step, resourc
     [
         ({"remove": "birthdate"}, "did you mean birthDate?"),
         ({"remove": "entry[*].resource.name[0].famly"}, "did you mean family?"),
+        ({"when": {"resourceType": "patient"}, "remove": "name"}, "did you mean Patient?"),
         ({"remove": "Patient.name"}, "a path without Patient"),
         ({"remove": "name.family"}, "name[0] or name[*]"),
         ({"remove": "birthDate[0]"}, "without an index"),

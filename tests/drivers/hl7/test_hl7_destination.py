@@ -288,3 +288,19 @@ def test_invalid_message_is_rejected_without_connecting() -> None:
                 await sender.send(outgoing(message(1)))
 
     asyncio.run(work())
+
+
+def test_a_retry_sends_the_current_version_of_a_document() -> None:
+    old, new = message(1, rest="ZPI|1\r"), message(1)
+
+    async def closes_on_old(caller: Caller, data: bytes) -> None:
+        caller.writer.close() if data == old else caller.acknowledge(data)
+
+    async def work() -> None:
+        async with receiving(closes_on_old) as lab, destination(lab.port) as sender:
+            with pytest.raises(LinkError):
+                await sender.send(outgoing(old))
+            assert await sender.send(outgoing(new)) is None
+            assert lab.messages == [old, new]
+
+    asyncio.run(work())

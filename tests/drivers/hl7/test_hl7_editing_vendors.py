@@ -46,7 +46,7 @@ def test_an_edit_of_a_real_message_changes_only_what_it_names(stride):
         parsed, choices = parse(data), random.Random(row["file"])
         before = fields(parsed)
         names = [str(segment[0]) for segment in parsed]
-        candidates = [key for key in before if key[1] > 2 and key != (0, 18)]
+        candidates = [key for key in before if key[1] > 2 and key not in {(0, 9), (0, 10), (0, 18)}]
         for position, number in choices.sample(candidates, 3):
             name = names[position]
             path = f"{name}[{names[: position + 1].count(name)}]-{number}"

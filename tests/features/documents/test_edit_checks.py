@@ -125,3 +125,31 @@ def test_a_reload_notices_a_changed_table_or_map_if_the_directory_is_relative(tm
         before = digests()
         file.write_text(file.read_text() + line)
         assert digests() != before, file
+
+
+@pytest.mark.parametrize(
+    ("step", "expected"),
+    [
+        ("{set: {MSH-9: ADT^A08}}", "^ in a text, which is sent escaped"),
+        ("{replace: {MSH-5: {pattern: a, with: b~c}}}", "~ in a text"),
+        ("{lookup: {PV1-3: parts.csv}}", "a new value in parts.csv with ^"),
+        ("{lookup: {PV1-3: bare.csv}}, {lookup: {PV1-6: {table: bare.csv, missing: keep}}}", "may be data"),
+        ("{copy: {MSH-3: MSH-5, MSH-5: MSH-3}}", "already overwritten"),
+        ("{remove: ['NTE[1]', 'NTE[2]']}", "the highest index first"),
+        ("{remove: ['NTE[2]', 'NTE[1]']}, {set: {MSH-9.2: A08}}, {lookup: {PV1-3: bare.csv}}", None),
+    ],
+)
+def test_a_step_with_a_surprising_result_gets_a_warning(tmp_path, step, expected):
+    (tmp_path / "parts.csv").write_text("old,new\nICU,I^2\n")
+    (tmp_path / "bare.csv").write_text("ICU,Intensive\nER,Emergency\n")
+    result = check_routes(tmp_path, f"from: ward, edit: [{step}]")
+    assert not result.errors
+    assert [expected in text for text in result.warnings if "gateway.yaml:12:" in text] == (
+        [True] if expected else []
+    )
+
+
+def test_a_group_in_braces_is_not_mistaken_for_a_secret(tmp_path):
+    edit = "edit: [{replace: {MSH-5: {pattern: (a), with: '${1}0'}}}]"
+    (error,) = check_routes(tmp_path, f"from: ward, {edit}").errors
+    assert "$<1>" in error

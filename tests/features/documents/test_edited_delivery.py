@@ -19,6 +19,7 @@ from gateway.core.document import Document
 from gateway.core.errors import LinkError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.documents.api import DocumentRequest
+from gateway.features.documents.operations import DocumentOperationError
 from gateway.features.documents.rollback import Routed
 from gateway.features.documents.route_edits import EDIT_REMOVED
 from gateway.features.documents.routes import Route
@@ -246,3 +247,48 @@ def test_stored_state_stays_compatible_with_versions_without_edits():
     routed = Routed(destinations=[Destination(name="lab")], routes=[Route(to=("lab",))], route=None)
     encoded = b'{"map":"","sources":[],"to":[],"types":[],"where":{}}'
     assert routed.digests() == {"lab": hashlib.sha256(encoded).hexdigest()}
+
+
+def test_a_retry_uses_the_map_of_the_current_configuration(tmp_path, monkeypatch):
+    monkeypatch.setattr(
+        "gateway.features.documents.sender.Backoff", lambda **_: Backoff(first_s=0.001, limit_s=1)
+    )
+    mapped = route(map="oru-r01-to-observation")
+
+    async def scenario(site):
+        transport = site.documents._destinations["lab"].transport
+        send = transport.send
+
+        async def fail_once(_document):
+            transport.send = send
+            await site.reload(route())
+            raise LinkError("down")
+
+        transport.send = fail_once
+        await site.accept(ORU)
+        assert "no longer used by any route" in await site.reason()
+
+    run(tmp_path, [mapped], scenario)
+
+
+def test_replay_refuses_documents_whose_edit_is_unknown(tmp_path):
+    async def scenario(site):
+        await site.accept(ORU, ADT)
+        await site.sent()
+        await site.reload(route("A", where={"MSH-9.1": "ORU"}))
+        with pytest.raises(DocumentOperationError, match="no route sends document .* to lab"):
+            await site.do("replay")
+        assert await site.sent() == []
+        assert site.documents.status().destinations[0].refused == 0
+
+    run(tmp_path, [route("A")], scenario)
+
+
+def test_reading_a_document_counts_as_activity_of_its_destination(tmp_path):
+    async def scenario(site):
+        await site.accept(ADT)
+        await site.sent()
+        (destination,) = (part for part in site.documents.components() if part.id == "destination/lab")
+        assert destination.activity > 0
+
+    run(tmp_path, [route("A")], scenario)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import msgspec
 import pytest
 
 from gateway.core.document import DOCUMENT_BYTES_MAX, Document
@@ -219,3 +220,14 @@ def test_large_document_is_sent_in_chunks_alongside_the_map_output() -> None:
     ]
     assert [list(output.chunks()) for output in outputs.values()] == [chunks, [b'{"n":1}']]
     assert list(outputs[2].chunks()) == [b'{"n":1}']  # can be read again after a lost connection
+
+
+@pytest.mark.parametrize(("count", "expected"), [(3, ["new 2", "new 3"]), (2, ["new 1", "new 2"])])
+def test_undelivered_parts_are_replaced_after_a_reload(count, expected) -> None:
+    peer = _Peer(None, LinkError("down"), None, None)
+    delivery = PartialDelivery(parts(3), may_be_repeated=False)
+    with pytest.raises(LinkError):
+        asyncio.run(delivery.send(peer.send))
+    new = {number: msgspec.structs.replace(part, id=f"new {number}") for number, part in parts(count).items()}
+    assert asyncio.run(delivery.updated(new, 1).send(peer.send)) is None
+    assert [name for name, _ in peer.received[2:]] == expected

@@ -12,6 +12,7 @@ from gateway.pipeline.translate.json_editing.paths import (
     Budget,
     Path,
     Steps,
+    appending_steps,
     check_appended,
     pick,
     shared_steps,
@@ -43,6 +44,9 @@ class JsonDraft:
         self._text: Final = JsonText(read_content(content))
         self._budget: Final = Budget()
         self._is_changed = False
+        self._added: Final[list[Value]] = []
+        # Added by a copy to `[+]` without a source, so that `[-1]` does not mean an existing item.
+        self._reserved: Final[dict[Value, None]] = {}
 
     def scopes(self, path: Path) -> Sequence[Value]:
         """Return the values at a path. A list without an index stands for its items."""
@@ -54,9 +58,13 @@ class JsonDraft:
         ]
 
     def texts(self, path: Path, scope: Value | None) -> Sequence[str]:
-        """Return the values at a path. As in routes, a wildcard gives an empty text for null."""
-        texts = [value.text() for value in self._find(self._start(path, scope), path.steps)]
-        return texts if ALL in path.steps else list(filter(None, texts))
+        """Return the values at a path. A wildcard gives an empty text for each item without a value."""
+        count = shared_steps(path, path)
+        texts = [
+            "".join(value.text() for value in self._find(item, path.steps[count:]))
+            for item in self._find(self._start(path, scope), path.steps[:count])
+        ]
+        return texts if count else list(filter(None, texts))
 
     def set(self, path: Path, text: str, scope: Value | None) -> None:
         """Set a value. It is a string, unless it replaces a number or a boolean and can be one."""
@@ -77,6 +85,7 @@ class JsonDraft:
                 )
             if not found:
                 self._remove(target_start, target.steps[count:])
+                self._reserve(target_start, appending_steps(target.steps[count:]))
                 continue
             data = b"".join(found[0].pieces())
             for value in self._create(target_start, target.steps[count:]):
@@ -98,7 +107,23 @@ class JsonDraft:
 
     def finish(self) -> Content:
         """Return the edited document, or the original content if nothing has changed."""
+        for value in reversed(self._reserved):
+            if self._is_unused(value):
+                value.remove()
         return Content.joined(self._text.pieces()) if self._is_changed else self._content
+
+    def _reserve(self, start: Value, steps: Steps) -> None:
+        self._added.clear()
+        self._create(start, steps)
+        self._reserved.update(dict.fromkeys(self._added))
+
+    def _is_unused(self, value: Value) -> bool:
+        if value not in self._reserved:
+            return False
+        is_container = value.is_object or value.is_array
+        return value.is_null or (
+            is_container and all(map(self._is_unused, value.items(self._budget).values()))
+        )
 
     def _start(self, path: Path, scope: Value | None) -> Value:
         return scope if path.is_relative and scope is not None else self._text.root
@@ -119,7 +144,8 @@ class JsonDraft:
             return [] if child is None else [child]
         if not value.is_array and not value.is_null:
             raise ValueError("found an object or a single value, expected a list: leave out the index")
-        return [] if step == NEW else pick(value.items(self._budget).values(), step, self._budget)
+        items = [] if step == NEW else pick(value.items(self._budget).values(), step, self._budget)
+        return [item for item in items if not self._is_unused(item)] if step == ALL else items
 
     def _create(self, start: Value, steps: Steps) -> list[Value]:
         """Return the values at a path. Those that are missing after the last wildcard are added as null."""
@@ -139,7 +165,8 @@ class JsonDraft:
         elif not parent.is_object:
             raise ValueError(f"found a single value before {step}, expected an object")
         self._is_changed = True
-        return parent.append(step if isinstance(step, str) else None, NULL, self._budget)
+        self._added.append(parent.append(step if isinstance(step, str) else None, NULL, self._budget))
+        return self._added[-1]
 
     def _set(self, value: Value, text: str) -> None:
         old = value.text()
@@ -152,6 +179,7 @@ class JsonDraft:
     def _replace(self, value: Value, data: bytes) -> None:
         self._budget.write(len(data))
         value.replace(data)
+        self._reserved.pop(value, None)
         self._is_changed = True
 
     def _remove(self, start: Value, steps: Steps) -> None:

@@ -89,6 +89,11 @@ def shared_steps(target: Path, source: Path) -> int:
     return count
 
 
+def appending_steps(steps: Steps) -> Steps:
+    """Return the steps up to the last `[+]`, or none if there is none."""
+    return steps[: max((number for number, step in enumerate(steps, 1) if step == NEW), default=0)]
+
+
 def pick(items: Collection[T], index: int, budget: Budget) -> list[T]:
     """Return the items at an index, which is not `NEW`. For `LAST`, `items` must be reversible."""
     budget.visit(len(items) if index == ALL else 1 + index // 50)

@@ -1,0 +1,244 @@
+"""Finds the segments that belong to another one, from the message structure. It never guesses."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import takewhile
+from typing import Final
+
+from drivers.hl7.editing.structures import Structure
+from drivers.hl7.wire.definitions import SEGMENTS
+
+_PATIENT: Final = "PID"
+_ORDER: Final = ("ORC", "OBR")
+_ATTACHED: Final = frozenset({"NTE", "PRT", "ROL", "CTD"})  # these annotate the preceding segment
+_CONTINUED: Final = frozenset({"PD1", "PV2", "TCD", "SID", "IN2", "IN3"})  # may precede the annotations
+
+
+class AmbiguousError(Exception):
+    """The message does not show which segments belong together."""
+
+
+@dataclass(eq=False, slots=True)
+class _Group:
+    """One occurrence of a group, which has the segments from `start` up to `stop`."""
+
+    structure: Structure
+    parent: _Group | None
+    start: int
+    stop: int
+    members: set[str] = field(default_factory=set)
+    opened: set[Structure] = field(default_factory=set)  # the children that have occurred
+
+    def outwards(self) -> Iterator[_Group]:
+        """Yield this group and the enclosing ones."""
+        group: _Group | None = self
+        while group is not None:
+            yield group
+            group = group.parent
+
+    def admits(self, name: str) -> bool:
+        """Return whether a segment continues this group, and does not start the next one."""
+        leaders = self.structure.leaders
+        if name in leaders:
+            return self.members <= set(leaders[: leaders.index(name)]) and bool(self.members)
+        return name in self.structure.members
+
+
+class Relations:
+    """The groups of one message. Segments are identified by position."""
+
+    def __init__(self, names: Sequence[str], structure: Structure) -> None:
+        """`names` has the name of each segment, or an empty string for a line that is not one."""
+        self._names: Final = names
+        self._known: Final = structure.names
+        self._positions: Final[dict[str, list[int]]] = {}
+        self._irregular: Final[set[str]] = set()  # segments of groups that do not follow the structure
+        self._owners: Final[list[list[_Group]]] = []  # for each segment its possible groups, innermost first
+        self._custom: Final[dict[tuple[_Group, str], list[int]]] = {}  # by possible group and name
+        for position, name in enumerate(names):
+            self._positions.setdefault(name, []).append(position)
+        skipped = _ATTACHED | _CONTINUED
+        self._annotated: Final = [
+            at for at, name in enumerate(names) if name in SEGMENTS and name not in skipped
+        ]
+        self._parse(_Group(structure, None, 0, len(names), {"MSH"}))
+        self._index_custom()
+
+    def find(self, name: str, at: int, *, is_removed: bool, is_prefix: bool) -> Sequence[int]:
+        """Return the positions of the segments with this name that belong to the segment `at`.
+
+        With `is_removed`, no other segment like `at` may share them. With `is_prefix` too, those of enclosing
+        groups are left out. Raises `AmbiguousError`.
+        """
+        if name not in self._positions:
+            return ()
+        if name in _ATTACHED:
+            index = bisect_right(self._annotated, at)
+            stop = self._annotated[index] if index < len(self._annotated) else len(self._names)
+            return self._between(name, at + 1, stop)
+        first, *others = (
+            self._seen_from(group, name, at, is_removed=is_removed, is_prefix=is_prefix)
+            for group in self._owners[at]
+        )
+        if any(other != first for other in others):
+            raise AmbiguousError
+        return first
+
+    def _seen_from(
+        self, group: _Group, name: str, at: int, *, is_removed: bool, is_prefix: bool
+    ) -> list[int]:
+        own = self._names[at]
+        if (
+            name in self._irregular
+            or self._is_unplaced(name)
+            or (self._is_unplaced(own) and name != _PATIENT)
+        ):
+            return self._without_structure(group, name, own, is_removed=is_removed)
+        if name not in SEGMENTS:
+            return self._find_custom(group, name, own, is_removed=is_removed, is_prefix=is_prefix)
+        if name == own and name in group.structure.leaders:  # as in `OBX[*]`, seen from an OBX
+            group = group.parent or group
+        group = next(outer for outer in group.outwards() if name in outer.structure.names)
+        orders = [child for child in group.structure.children if name in _ORDER and name in child.names]
+        if own == "OBX" and any(own in order.names for order in orders):
+            return []  # an observation of the patient or the specimen, which belongs to no order
+        found = self._between(name, group.start, group.stop)
+        if found and is_removed and name != own and self._is_repeated(own, group):
+            raise AmbiguousError
+        return found
+
+    def _without_structure(self, group: _Group, name: str, own: str, *, is_removed: bool) -> list[int]:
+        """Return the segments of the same patient, if their order leaves no doubt."""
+        has_patient = False
+        for outer in group.outwards():
+            if outer.parent is None or (_PATIENT in outer.members and _PATIENT not in self._irregular):
+                stop = outer.stop
+                if outer.parent is None and has_patient:  # only the header applies to all patients
+                    stop = self._positions[_PATIENT][0]
+                found = self._between(name, outer.start, stop)
+                if found and self._is_repeated(own, outer):
+                    is_before = found[-1] < self._first(own, outer)
+                    if is_removed or name in self._irregular or not is_before:
+                        raise AmbiguousError
+                if found:
+                    return found
+                has_patient = True
+        return []
+
+    def _find_custom(
+        self, group: _Group, name: str, own: str, *, is_removed: bool, is_prefix: bool
+    ) -> list[int]:
+        """Return Z segments. One at the end of a group may also belong to an enclosing group."""
+        if own in self._irregular and len(self._positions[own]) > 1:
+            raise AmbiguousError
+        inside = self._between(name, group.start, group.stop)
+        if found := [at for at in inside if group in self._owners[at][0].outwards()]:
+            if name == own:
+                return found
+            if self._is_repeated(own, group) and (is_removed or found[-1] > self._first(own, group)):
+                raise AmbiguousError
+            outermost = (self._owners[at][-1] for at in found if is_removed)
+            if any(owner in group.outwards() and self._is_repeated(own, owner) for owner in outermost):
+                raise AmbiguousError
+            return found
+        if is_removed and is_prefix:
+            return []
+        for outer in group.outwards():
+            if found := self._custom.get((outer, name), []):
+                if any(self._owners[at][0] is not outer for at in found) and self._is_repeated(own, outer):
+                    raise AmbiguousError
+                if is_removed and self._is_repeated(own, outer):
+                    raise AmbiguousError
+                return found
+        return []
+
+    def _is_unplaced(self, name: str) -> bool:
+        """Return whether this is a standard segment for which the structure has no place."""
+        return name in SEGMENTS and name not in self._known and name not in _ATTACHED
+
+    def _between(self, name: str, start: int, stop: int) -> list[int]:
+        positions = self._positions[name]
+        return positions[bisect_left(positions, start) : bisect_left(positions, stop)]
+
+    def _first(self, name: str, group: _Group) -> int:
+        positions = self._positions[name]
+        return positions[bisect_left(positions, group.start)]
+
+    def _is_repeated(self, name: str, group: _Group) -> bool:
+        positions = self._positions.get(name, ())
+        return bisect_left(positions, group.stop) - bisect_left(positions, group.start) > 1
+
+    def _parse(self, root: _Group) -> None:
+        """Assign the segments to groups."""
+        current = root
+        trailing: list[int] = []  # the custom segments since the last standard one
+        self._owners.append([root])
+        for position, name in enumerate(self._names[1:], 1):
+            if name in self._known:
+                previous = current
+                kept, current = self._place(previous, name, position)
+                closed = list(takewhile(lambda group: group is not kept, previous.outwards()))  # noqa: B023
+                for group in closed:
+                    self._close(group, position)
+                # Between two occurrences of a group, a custom segment belongs to the first.
+                is_next = bool(closed) and any(
+                    new.structure is closed[-1].structure for new in current.outwards()
+                )
+                for at in trailing:
+                    self._owners[at] = closed if is_next else [*closed, kept]
+                trailing.clear()
+            elif name not in SEGMENTS:
+                trailing.append(position)
+            self._owners.append([current])
+        for at in trailing:
+            self._owners[at] = list(current.outwards())
+        for group in current.outwards():
+            self._close(group, len(self._names))
+
+    def _place(self, current: _Group, name: str, position: int) -> tuple[_Group, _Group]:
+        """Return the innermost group that stays open, and the group of the segment."""
+        for kept in current.outwards():
+            if kept.admits(name):
+                if name in kept.members:
+                    self._irregular.update(kept.structure.names - {_PATIENT})
+                kept.members.add(name)
+                return kept, kept
+            if any(name in child.leaders for child in kept.structure.children):
+                break
+        else:  # the segments that should start its group are missing
+            kept = next(
+                outer
+                for outer in current.outwards()
+                if any(name in child.names for child in outer.structure.children)
+            )
+        group = kept
+        while group is kept or name not in group.structure.members:
+            children = [child for child in group.structure.children if name in child.names]
+            child = next((child for child in children if name in child.leaders), children[0])
+            for later in group.opened.intersection(children[children.index(child) + 1 :]):
+                self._irregular.update(later.names)  # such as an OBX of an order that a DG1 has interrupted
+            group.opened.add(child)
+            group = _Group(child, group, position, len(self._names))
+        group.members.add(name)
+        return kept, group
+
+    def _close(self, group: _Group, stop: int) -> None:
+        group.stop = stop
+        required = group.structure.leaders[-1]
+        if required not in group.members and required in self._positions:
+            self._irregular.update(group.structure.names)
+
+    def _index_custom(self) -> None:
+        """Narrow the groups of custom segments to those that all segments with the same name can have."""
+        for name, positions in self._positions.items():
+            if name in SEGMENTS:
+                continue
+            common = set.intersection(*({group.structure for group in self._owners[at]} for at in positions))
+            for at in positions:
+                if common:
+                    self._owners[at] = [group for group in self._owners[at] if group.structure in common]
+                for group in self._owners[at]:
+                    self._custom.setdefault((group, name), []).append(at)

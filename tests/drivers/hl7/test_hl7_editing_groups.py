@@ -1,0 +1,97 @@
+"""A step takes other segments from the same group of the message structure, or fails."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.drivers.hl7.editing_rig import edit, message
+
+
+def typed(type_, segments):
+    """Return a message of this type. Letters become digits, because most first fields are numbers."""
+    return message(*segments.translate(str.maketrans("abcx", "1239")).split()).replace(
+        b"ORU^R01", type_.encode()
+    )
+
+
+def copy(each, source):
+    return {"each": each, "copy": {".1": f"{source}-1"}}
+
+
+@pytest.mark.parametrize(
+    ("type_", "each", "source", "segments"),
+    [
+        ("OML^O33", "OBR", "SPM", "PID SPM|a ORC OBR>a ORC OBR>a SPM|b ORC OBR>b"),
+        ("OML^O35", "OBR", "SAC", "SPM SAC|a ORC OBR>a SAC|b ORC OBR>b"),
+        ("OML^O21", "OBR", "SPM", "PID ORC TQ1 OBR>a SPM|a ORC OBR> ORC OBR>b OBX SPM|b"),
+        ("OML^O21", "TQ1", "OBR", "ORC TQ1>a TQ1>a OBR|a ORC TQ1>b OBR|b"),
+        ("OUL^R22", "OBR", "ORC", "PID SPM OBR>a ORC|a OBX OBR> OBR>b ORC|b SPM OBR>c ORC|c"),
+        ("OUL^R22", "OBX", "SPM", "SPM|a OBX>a OBR OBX>a SPM|b OBR ORC OBX>b"),
+        ("OUL^R24", "OBR", "SPM", "OBR>a ORC SPM|a OBR>b SPM|b"),
+        ("ORU^R01", "OBR", "ORC", "PID OBR> OBX ORC|a OBR>a OBR>"),
+        ("ORU^R01", "OBX", "PID", "PID|a OBX>a OBR OBX>a PID|b OBR OBX>b"),
+        ("ORU^R01", "OBX", "OBR", "PID OBX> OBR|a OBX>a SPM OBX>a"),
+        ("MDM^T02", "OBR", "ORC", "PID ORC|a TQ1 OBR>a ORC|b OBR>b TXA OBX"),
+        ("ORU^R01", "OBX", "PV1", "PID PV1|a OBR OBX>a PID OBR OBX>"),
+        ("ORU^R01", "OBX", "ZOB", "OBR OBX>a ZOB|a OBX> OBX>b ZOB|b"),
+        ("ORU^R01", "OBX", "ZDS", "OBR ZDS|a OBX>a OBX>a OBR ZDS|b OBX>b"),
+        ("ORU^R01", "OBX", "ZPI", "PID ZPI|a OBR OBX>a OBR OBX>a"),
+        ("ORU^R01", "ZOB", "OBX", "OBR OBX|a ZOB>a OBX|b ZOB>b"),
+        ("ORU^R01", "OBX", "PRT", "OBR PRT|x OBX>a PRT|a OBX>"),
+        ("ORM^O01", "OBR", "ZDS", "PID ORC OBR>a ZDS|a ORC OBR>b ZDS|b"),
+        ("ADT^A01", "IN1", "IN2", "PID PV1 IN1>a IN2|a IN1> IN1>b IN2|b"),
+        ("ADT^A01", "NK1", "PV1", "EVN PID NK1>a NK1>a PV1|a"),
+        ("ADT^A01", "NK1", "ZNK", "PID NK1>a ZNK|a NK1> PV1"),
+        ("ADT^A40", "PID", "MRG", "PID>a MRG|a PID>b MRG|b"),
+        ("DFT^P03", "FT1", "PR1", "PID FT1>a PR1|a FT1> FT1>b PR1|b"),
+        ("MFN^M02", "MFE", "STF", "MFI MFE>a STF|a MFE>b STF|b"),
+        ("VXU^V04", "RXA", "RXR", "PID ORC RXA>a RXR|a ORC RXA>"),
+        ("MDM^T02", "OBX", "TXA", "EVN PID PV1 TXA|a OBX>a OBX>a"),
+        ("MDM^T02", "OBX", "PID", "EVN PID|a PV1 TXA OBX>a OBX>a"),
+        ("XYZ^Z01", "OBX", "OBR", "PID OBR|a OBX>a OBX>a"),
+    ],
+)
+def test_copy_within_a_group(type_, each, source, segments):
+    """`OBR>a` is a segment whose first field must become `a`."""
+    before = " ".join(f"{item.partition('>')[0]}|0" if ">" in item else item for item in segments.split())
+    expected = typed(type_, segments.replace(">", "|"))
+    assert edit(typed(type_, before), copy(each, source)) == expected
+    assert edit(typed(type_, before), {"copy": {f"{each}[*]-1": f"{source}-1"}}) == expected
+
+
+@pytest.mark.parametrize(
+    ("type_", "each", "removed", "before", "after"),
+    [
+        ("ADT^A01", "IN1", ["IN2", "."], "PID IN1|a IN2|a IN1|x IN2|x", "PID IN1|a IN2|a"),
+        ("ORU^R01", "SPM", "OBX", "OBR OBX|a SPM|x OBX|b", "OBR OBX|a SPM|x"),
+        ("ORU^R01", "OBX", ["NTE", "."], "OBR NTE|a OBX|x ZOB NTE|b OBX", "OBR NTE|a ZOB OBX"),
+        ("OUL^R22", "OBR", ["ORC", "OBX", "."], "SPM OBX OBR|x ORC OBX OBR ORC|a", "SPM OBX OBR ORC|a"),
+    ],
+)
+def test_remove_within_a_group(type_, each, removed, before, after):
+    assert edit(typed(type_, before), {"each": each, "when": {".1": "9"}, "remove": removed}) == typed(
+        type_, after
+    )
+
+
+@pytest.mark.parametrize(
+    ("type_", "step", "segments"),
+    [
+        ("ORU^R01", copy("OBR", "SPM"), "OBR SPM|a SPM|b"),
+        ("ORU^R01", copy("OBR", "ORC"), "OBR ORC|a OBR ORC|b"),
+        ("ORU^R01", copy("OBR", "SPM"), "SPM|a OBR SPM|b OBR"),
+        ("OML^O33", copy("OBR", "SPM"), "ORC OBR SPM|a ORC OBR SPM|b"),
+        ("ORU^R01", {"each": "OBR", "remove": "OBX"}, "PID OBR DG1 OBX OBR OBX"),
+        ("ORM^O01", copy("OBR", "ORC"), "ORC|a OBR OBR"),
+        ("XYZ^Z01", copy("OBX", "OBR"), "OBR|a OBX OBR|b OBX"),
+        ("XYZ^Z01", copy("OBR", "OBX"), "PID OBR OBX|a OBR"),
+        ("ORU^R01", copy("OBX", "ZOB"), "OBR OBX OBX ZOB|a"),
+        ("ORU^R01", copy("ZOB", "OBX"), "OBR OBX|a OBX|b ZOB"),
+        ("ADT^A01", copy("ZA1", "ZB1"), "PID ZA1 ZB1|a ZA1"),
+        ("ORU^R01", {"each": "OBR", "remove": "Z*"}, "PID OBR OBR ZPI"),
+        ("ORU^R01", {"each": "OBX", "remove": "OBR"}, "OBR OBX OBX"),
+    ],
+)
+def test_an_ambiguous_relation_fails(type_, step, segments):
+    with pytest.raises(ValueError, match=r"belongs? to this"):
+        edit(typed(type_, segments), step)
