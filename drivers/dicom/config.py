@@ -272,6 +272,11 @@ class DicomDestination(TlsKeys, DestinationModel):
             return {}
         return {"SOPClassUID": (PROCEDURE_STEP if self.procedure_steps else f"!{PROCEDURE_STEP}",)}
 
+    def discards_edit(self, path: str, *, each: str) -> str:
+        from drivers.dicom.confidentiality import is_discarded
+
+        return "deidentify" if self.deidentify and is_discarded(path, each=each) else ""
+
     def order_field_paths(self) -> Iterable[tuple[tuple[str, ...], str]]:
         """Return the configured order field paths with their keys.
 

@@ -8,6 +8,7 @@ import logging
 import sqlite3
 import tempfile
 import time
+from collections.abc import Callable
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -75,6 +76,7 @@ class DicomDestination:
         self._may_abort_everything = False  # aborts dead-lettered an object; none stored since
         self._out_of_resources: Final = OutOfResources()
         self._last_failure = ""
+        self._on_progress: Callable[[], None] = lambda: None
         self._versions: Final = OpenVersions()
         self._thread: Final = DetachedWorker("documents-dicom")
 
@@ -118,6 +120,7 @@ class DicomDestination:
         path = await self._thread.run(lambda: self._write(document))
         transaction = self._commitments.register() if self._commitments is not None else ""
         response: Message = {}
+        self._on_progress = document.on_progress
         try:
             response = await process.request(
                 {
@@ -134,7 +137,9 @@ class DicomDestination:
                 self._commitments.cancel(transaction)
         if self._commitments is not None and "asked" in response:
             self._record_success(document)
-            record_committed = partial(self._record_committed, str(response["asked"]))
+            record_committed = partial(
+                self._record_committed, response, document.original_digest or document.document.digest
+            )
             raise ConfirmationFollows(
                 self._commitments.wait_for_report(transaction, document.id, record_committed)
             )
@@ -198,29 +203,33 @@ class DicomDestination:
         if self._process is not None:
             self._process.stop("the gateway is closing the connection")
 
-    async def _record_committed(self, instance: str) -> None:
+    async def _record_committed(self, response: Message, digest: str) -> None:
         """Record a commitment for modalities to query.
 
         De-identified copies are different objects and are not recorded.
         """
         if not self._model.deidentify:
-            await self._thread.run(lambda: self._write_committed(instance))
+            await self._thread.run(lambda: self._write_committed(response, digest))
 
-    def _write_committed(self, instance: str) -> None:
+    def _write_committed(self, response: Message, digest: str) -> None:
         """Write a commitment to the database.
 
         On failure, modalities get no confirmation and keep their objects.
         """
         try:
-            committed = CommittedObjects(self._folder)
-            committed.add(instance)
-            committed.close()
+            with contextlib.closing(CommittedObjects(self._folder)) as committed:
+                archive = f"{self._model.title} at {self._model.host}"
+                committed.add(
+                    response["asked"], sop_class=response["sop_class"], digest=digest, archive=archive
+                )
         except (sqlite3.Error, OSError) as error:
             _log.warning("cannot record a storage commitment", extra={"reason": str(error)})
 
     async def _handle(self, message: Message) -> None:
-        """Handle a storage commitment report that the DICOM process has forwarded."""
-        if self._commitments is not None:
+        """Handle a progress notice or a storage commitment report from the DICOM process."""
+        if message.get("tell") == "progress":
+            self._on_progress()
+        elif self._commitments is not None:
             self._commitments.report(message)
 
     def _write(self, document: OutgoingDocument) -> Path:

@@ -125,6 +125,12 @@ class DicomDocuments:
 
         check_text(path, text)
 
+    def check_copy(self, target: Path, source: Path) -> None:
+        """Check that the wildcards of a copy can be paired. See `CopyCheckingKind`."""
+        from drivers.dicom.editing.paths import paired_steps
+
+        paired_steps(target, source)
+
     def check_character_set(self, name: str) -> None:
         """Check that a name is a value of SpecificCharacterSet. Raises ValueError."""
         from drivers.dicom.editing.values import check_character_set

@@ -185,6 +185,11 @@ class DicomWebDestination(WebClientKeys, DestinationModel):
     def place(self) -> str | None:
         return f"dicomweb {self.address.host}"
 
+    def discards_edit(self, path: str, *, each: str) -> str:
+        from drivers.dicom.confidentiality import is_discarded
+
+        return "deidentify" if self.deidentify and is_discarded(path, each=each) else ""
+
     def probe_target(self) -> ProbeTarget | None:
         address = parse_url(self.url)
         files = self.ca, self.cert, self.key_file

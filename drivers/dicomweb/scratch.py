@@ -21,6 +21,7 @@ class Scratch:
 
     def __init__(self, state: Path, thread: DetachedWorker) -> None:
         self.thread: Final = thread
+        self.state: Final = state
         self.folder: Final = state / "dicomweb" / "temporary" / _RUN
 
     def prepare(self) -> None:

@@ -120,6 +120,13 @@ class DestinationModel(RouteEndpoint):
         """
         return None
 
+    def discards_edit(self, path: str, *, each: str) -> str:  # noqa: ARG002 - for subclasses
+        """Return the key of the setting that discards what an edit writes to a path, or an empty string.
+
+        Raises `ValueError` if the path is invalid.
+        """
+        return ""
+
     def at_once(self) -> int:
         """Return the number of documents delivered concurrently. Above 1, they may arrive out of order."""
         return 1

@@ -90,6 +90,7 @@ class Component(msgspec.Struct, frozen=True, kw_only=True):
     pending_age_ns: int = 0  # age of the oldest pending work, if known; reveals progress that is too slow
     progress: int | None = None  # any counter that changes when work completes; the model records when
     progress_ns: int | None = None  # instead of `progress`: the monotonic time of the last completed work
+    activity: int = 0  # a counter that changes while unfinished work advances; 0 if unknown
     stall_ns: int = STALL_NS
 
     tasks: tuple[str, ...] = ()  # names of its supervised tasks, so that their crashes are attributed to it

@@ -179,6 +179,10 @@ class AccessAudit(Protocol):
         ...
 
 
+def _ignore_progress() -> None:
+    """Do nothing."""
+
+
 class OutgoingDocument(msgspec.Struct, frozen=True, kw_only=True):
     """One document for one destination."""
 
@@ -191,6 +195,9 @@ class OutgoingDocument(msgspec.Struct, frozen=True, kw_only=True):
     may_be_repeated: bool  # the destination may have it already
     chunks: Callable[[], Iterator[bytes]]  # its bytes; blocks, and raises `StorageError`
     file: Path | None = None  # a stored file with exactly these bytes; may be read or linked, never modified
+    original_digest: str = ""  # digest of the document as it was received, if an edit has changed it
+    # Reports that work on the document advances, from any thread. Reading `chunks` already does so.
+    on_progress: Callable[[], None] = _ignore_progress
 
 
 class DocumentSource(Protocol):

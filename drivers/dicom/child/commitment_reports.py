@@ -8,6 +8,8 @@ import sqlite3
 import threading
 import time
 from collections.abc import Callable, Mapping
+from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,13 +19,12 @@ from pynetdicom.association import Association
 from pynetdicom.presentation import build_context
 
 from drivers.dicom.child.callers import caller_of
-from drivers.dicom.child.commitments import INSTANCE
+from drivers.dicom.child.commitments import INSTANCE, PROCESSING_FAILURE
 from drivers.dicom.child.waiting import WaitingAE
-from drivers.dicom.committed import CommittedObjects
+from drivers.dicom.committed import NO_SUCH_OBJECT, CommittedObjects, record_received
 from drivers.dicom.rights import Rights
 from drivers.dicom.wire.terms import COMMITMENT, NOT_AUTHORISED
 
-NO_SUCH_OBJECT: Final = 0x0112
 ALL, SOME_FAILED = 1, 2  # event type IDs of reports
 REPORT_DELAY_S: Final = 0.2  # delay so that the N-ACTION response is sent first
 POLL_S: Final = 0.5
@@ -41,7 +42,10 @@ class _Request:
         self.items: Final = {
             str(item.ReferencedSOPInstanceUID): item for item in request.ReferencedSOPSequence
         }
-        self.missing = list(self.items)
+        self.classes: Final = {
+            instance: str(item.get("ReferencedSOPClassUID", "")) for instance, item in self.items.items()
+        }
+        self.missing = dict.fromkeys(self.items, NO_SUCH_OBJECT)  # with the failure reason
         self.started: Final = time.monotonic()
         self.until: Final = self.started + within_s
         self.poll_at = self.started + REPORT_DELAY_S
@@ -54,8 +58,8 @@ class _Request:
         if committed := [item for instance, item in self.items.items() if instance not in self.missing]:
             report.ReferencedSOPSequence = committed
         if self.missing:
-            for instance in self.missing:
-                self.items[instance].FailureReason = NO_SUCH_OBJECT
+            for instance, reason in self.missing.items():
+                self.items[instance].FailureReason = reason
             report.FailedSOPSequence = [self.items[instance] for instance in self.missing]
         return report
 
@@ -78,6 +82,12 @@ class CommitmentReports:
         self._requests: Final[set[_Request]] = set()
         self._is_polling = False
 
+    def record_received(self, path: Path, instance: str, sender: str) -> None:
+        """Record the version of an object that a caller has sent. Raises `StorageError` and `OSError`."""
+        with path.open("rb") as file:
+            chunks = iter(partial(file.read, 1 << 18), b"")
+            record_received(self._folder, instance, chunks, sender=sender, has_archive=self.has_archive)
+
     def handle_request(self, event: evt.Event) -> tuple[int, None]:
         """Accept an N-ACTION commitment request. The report is sent later."""
         caller = caller_of(event)
@@ -95,29 +105,33 @@ class CommitmentReports:
 
     def _poll(self) -> None:
         """Poll the database of committed objects while requests are pending."""
-        committed = CommittedObjects(self._folder)
+        while True:
+            with self._lock:
+                if self._ae.connections.is_closed:
+                    self._requests.clear()
+                self._is_polling = bool(self._requests)
+                requests = list(self._requests)
+            if not requests:
+                return
+            now = time.monotonic()
+            for request in (candidate for candidate in requests if candidate.poll_at <= now):
+                request.poll_at = now + min(max(POLL_S, (now - request.started) / 10), POLL_MAX_S)
+                self._update(request, is_due=now >= request.until)
+                if not request.missing or now >= request.until:
+                    request.poll_at = float("inf")
+                    threading.Thread(target=self._report, args=(request,), daemon=True).start()
+            time.sleep(POLL_S)
+
+    def _update(self, request: _Request, *, is_due: bool) -> None:
+        """Look up the missing objects. Before a report, look up all: some may have been replaced."""
         try:
-            while True:
-                with self._lock:
-                    if self._ae.connections.is_closed:
-                        self._requests.clear()
-                    self._is_polling = bool(self._requests)
-                    requests = list(self._requests)
-                if not requests:
-                    return
-                now = time.monotonic()
-                for request in (candidate for candidate in requests if candidate.poll_at <= now):
-                    request.poll_at = now + min(max(POLL_S, (now - request.started) / 10), POLL_MAX_S)
-                    try:
-                        request.missing = committed.missing(request.missing)
-                    except sqlite3.Error:
-                        continue  # unconfirmed objects are eventually reported as failed
-                    if not request.missing or now >= request.until:
-                        request.poll_at = float("inf")
-                        threading.Thread(target=self._report, args=(request,), daemon=True).start()
-                time.sleep(POLL_S)
-        finally:
-            committed.close()
+            with closing(CommittedObjects(self._folder)) as committed:
+                missing = {instance: request.classes[instance] for instance in request.missing}
+                request.missing = committed.failures(missing, sender=request.title)
+                if is_due or not request.missing:
+                    request.missing = committed.failures(request.classes, sender=request.title)
+        except (sqlite3.Error, OSError):
+            request.missing = dict.fromkeys(request.items, PROCESSING_FAILURE)
 
     def _report(self, request: _Request) -> None:
         """Send a request's report, and retry later if the modality is unreachable."""

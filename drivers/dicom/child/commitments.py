@@ -31,7 +31,7 @@ def request_commitment(association: Association, transaction: str, sop_class: st
         return {"unanswered": "the storage commitment request"}
     if status.Status:
         return {"lost": f"the archive rejected the storage commitment request ({status.Status:04X})"}
-    return {"asked": instance}
+    return {"asked": instance, "sop_class": sop_class}
 
 
 def read_report(event: evt.Event) -> Message:

@@ -18,9 +18,11 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 from pydicom import uid
+from pydicom.encaps import encapsulate, generate_frames
 from pydicom.pixels.decoders.base import get_decoder
 
 from drivers.dicom.child.decompressor import MESSAGE_BYTES_MAX, DecompressionError
+from drivers.dicom.child.frame_sizes import FrameSize, mismatch
 from drivers.dicom.editing.dictionary import definition_of, tags_by_keyword
 from drivers.dicom.editing.elements import PIXEL_DATA, UNDEFINED, Element, Item, Span
 from drivers.dicom.editing.file import DicomFile, ascii_value
@@ -155,12 +157,8 @@ def _decode(image: Item, syntax: uid.UID, encoded: BinaryIO) -> tuple[int, Itera
 def _frames(syntax: uid.UID, encoded: BinaryIO, options: dict[str, Any]) -> Iterator[tuple[bytes, str]]:
     """Yield each frame with its PhotometricInterpretation."""
     decoder, number = get_decoder(syntax), 1
-    # pydicom would try GDCM first, which copies each frame into a string of up to twice its size.
-    is_openjpeg = syntax in uid.JPEG2000TransferSyntaxes and "pylibjpeg" in decoder.available_plugins
     try:
-        for array, properties in decoder.iter_array(
-            encoded, decoding_plugin="pylibjpeg" if is_openjpeg else "", **options
-        ):
+        for array, properties in _decode_each(syntax, encoded, options):
             frame = array.astype(f"<{array.dtype.kind}{options['bits_allocated'] // 8}", casting="safe")
             colours = str(properties["photometric_interpretation"])
             yield (
@@ -168,6 +166,8 @@ def _frames(syntax: uid.UID, encoded: BinaryIO, options: dict[str, Any]) -> Iter
                 "YBR_FULL" if colours == "YBR_FULL_422" else colours,
             )  # no longer subsampled
             number += 1
+    except DecompressionError:
+        raise
     except Exception as error:  # a decoder can raise anything, and its message may quote the object
         if isinstance(error, OSError) and error.errno is not None:
             raise
@@ -180,6 +180,22 @@ def _frames(syntax: uid.UID, encoded: BinaryIO, options: dict[str, Any]) -> Iter
             f"frame {number} is not valid {syntax.name}, or does not match the attributes that describe it "
             f"({type(error).__name__})"
         ) from None
+
+
+def _decode_each(syntax: uid.UID, encoded: BinaryIO, options: dict[str, Any]) -> Iterator[tuple[Any, Any]]:
+    """Yield the array and the properties of each frame, after checking the size that its own header gives."""
+    decoder = get_decoder(syntax)
+    # pydicom would try GDCM first, which copies each frame into a string of up to twice its size.
+    is_openjpeg = syntax in uid.JPEG2000TransferSyntaxes and "pylibjpeg" in decoder.available_plugins
+    size = FrameSize(*(options[key] for key in ("rows", "columns", "samples_per_pixel", "bits_allocated")))
+    for number, frame in enumerate(generate_frames(encoded, number_of_frames=options["number_of_frames"]), 1):
+        if found := mismatch(frame, syntax, size):
+            raise DecompressionError(f"found {found} in frame {number}, expected {size} as in its attributes")
+        yield from decoder.iter_array(
+            encapsulate([frame]),
+            decoding_plugin="pylibjpeg" if is_openjpeg else "",
+            **options | {"number_of_frames": 1},
+        )
 
 
 def _make_native(image: Item, pixels: Element, value: bytes | Span) -> None:

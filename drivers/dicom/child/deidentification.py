@@ -7,8 +7,6 @@ contain the patient's name or ID.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import cache
-from pathlib import Path
 from typing import Any, Final
 
 from pydicom.datadict import dictionary_has_tag, dictionary_keyword, dictionary_VR
@@ -18,14 +16,9 @@ from pydicom.sequence import Sequence
 from pydicom.tag import BaseTag
 
 from drivers.dicom.child.pseudonyms import Pseudonyms
+from drivers.dicom.confidentiality import DUMMY, EMPTIED, EMPTY, KEEP, REMOVE, UID, rules
 
-TABLE: Final = Path(__file__).with_name("confidentiality.tsv")
 METHOD: Final = "PS3.15 Basic Application Level Confidentiality Profile"
-REMOVE, EMPTY, DUMMY, UID, WITHIN, KEEP = "X", "Z", "D", "U", "X/Z/U*", "K"
-STRICTEST: Final = {"X/Z": EMPTY, "X/D": DUMMY, "Z/D": DUMMY, "X/Z/D": DUMMY}
-"""For each combined action, the choice that is valid for every SOP class, whether or not it requires the
-attribute.
-"""
 
 DUMMIES: Final[dict[str, Any]] = {
     "AE": "REMOVED", "AS": "001Y", "CS": "REMOVED", "DA": "19000101", "DS": "0", "DT": "19000101000000",
@@ -34,7 +27,6 @@ DUMMIES: Final[dict[str, Any]] = {
     "OB": b"\0\0", "UN": b"\0\0", "US": 0,
 }  # fmt: skip
 TEXTS: Final = frozenset({"AE", "AS", "DA", "DT", "LO", "LT", "PN", "SH", "ST", "TM", "UC", "UR", "UT"})
-EMPTIED: Final = frozenset({"AS", "DA", "DT", "LT", "PN", "ST", "TM", "UT"})  # if not in the table
 SHORT_TEXTS: Final = frozenset({"LO", "SH", "UC", "UR"})
 KINDS: Final = ("SOPClass", "TransferSyntax", "CodingScheme", "Context", "MappingResource")
 """Parts of keywords that mark a UID as identifying a type rather than an instance."""
@@ -145,19 +137,8 @@ class _Cleaner:
         return any(term in text for term in self._patient_terms)
 
 
-@cache
-def _rules() -> dict[int, str]:
-    """Return the profile's action for each tag."""
-    rules = {}
-    for line in TABLE.read_text().splitlines():
-        if not line.startswith("#"):
-            tag, action, _keyword = line.split("\t")
-            rules[int(tag.replace(",", ""), 16)] = STRICTEST.get(action, action)
-    return rules
-
-
 def _action(tag: BaseTag, vr: str) -> str:
-    rule = _rules().get(tag)
+    rule = rules().get(tag)
     if rule is not None:
         return rule
     if vr == "UI":

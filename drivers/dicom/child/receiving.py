@@ -37,6 +37,7 @@ from drivers.dicom.wire.terms import (
 from drivers.dicom.worklist.store import Worklist
 from gateway.aio.tls import server_context
 from gateway.core.document_envelope import CALLED_AE, CALLING_AE
+from gateway.core.errors import StorageError
 
 HEAD_BYTES: Final = 64 << 10  # the SOP class and instance UIDs are near the start
 SOP_CLASS, SOP_INSTANCE = 0x0008_0016, 0x0008_0018
@@ -137,6 +138,12 @@ class Receiving:
         if _identity(path) != stated:
             path.unlink(missing_ok=True)
             return DOES_NOT_MATCH_CLASS
+        try:
+            self._reports.record_received(path, stated[1], caller_of(event).title.strip())
+        except (StorageError, OSError) as error:
+            self._channel.notify({"tell": "unwritable", "reason": str(error)})
+            path.unlink(missing_ok=True)
+            return OUT_OF_RESOURCES
         return self._submit("store", path, event)
 
     def _submit(self, operation: str, path: Path, event: evt.Event) -> int:

@@ -23,9 +23,10 @@ from drivers.dicom.child.commitments import read_report, request_commitment
 from drivers.dicom.child.conversion import ConversionError, write_converted
 from drivers.dicom.child.decompressor import DecoderEndedError, DecompressionError, Decompressor
 from drivers.dicom.child.negotiation import CONTEXTS_MAX, UNCOMPRESSED, Context, choose_syntax, proposals
+from drivers.dicom.child.progress import reporting_progress
 from drivers.dicom.child.pseudonyms import Pseudonyms
 from drivers.dicom.child.steps import send_step
-from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, WaitingAE, uploading
+from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, Upload, WaitingAE, uploading
 from drivers.dicom.wire.terms import COMMITMENT, PROCEDURE_STEP, VERIFICATION
 
 WARNING: Final = 0xB  # B000 to BFFF: stored with a warning
@@ -35,7 +36,7 @@ class Sending:
     """The storage SCU for one archive."""
 
     def __init__(self, settings: Message, notify: Callable[[Message], None]) -> None:
-        """`notify` is called with the archive's storage commitment reports."""
+        """`notify` is called with progress notices and the archive's storage commitment reports."""
         self._notify: Final = notify
         _config.STORE_SEND_CHUNKED_DATASET = True
         self._settings: Final = settings
@@ -49,6 +50,7 @@ class Sending:
         self._decompressor: Final = Decompressor()
         self._lock: Final = threading.Lock()
         self._idle: threading.Timer | None = None
+        self._upload: Upload | None = None
 
     def send(self, message: Message) -> Message:
         """Send an object. Return the archive's `status`, or a failure reason under a key such as `error`."""
@@ -57,11 +59,20 @@ class Sending:
                 self._idle.cancel()
             try:
                 send = self._send_clean_copy if self._settings["deidentify"] else self._send
-                return send(Path(message["path"]), message)
+                path = Path(message["path"])
+                with reporting_progress(
+                    lambda: self._progress(path), lambda: self._notify({"tell": "progress"})
+                ):
+                    return send(path, message)
             finally:
                 self._idle = threading.Timer(self._settings["idle_s"], self._release)
                 self._idle.daemon = True
                 self._idle.start()
+
+    def _progress(self, path: Path) -> tuple[float, int]:
+        """Return the time of the last bytes sent, and the size of the copies that are being prepared."""
+        copies = path.parent.glob(f"{path.stem}.*")
+        return self._upload.last_sent_s if self._upload else 0.0, sum(copy.stat().st_size for copy in copies)
 
     def _send_clean_copy(self, path: Path, message: Message) -> Message:
         copy = path.with_suffix(".clean")
@@ -161,6 +172,7 @@ class Sending:
             if kind.sop_class == PROCEDURE_STEP:
                 return send_step(association, path, may_be_repeated=message["may_be_repeated"])
             with uploading(association, self._settings["timeout_s"]) as upload:
+                self._upload = upload
                 status = association.send_c_store(path)
         except RuntimeError as error:  # the association has just ended
             self._association = None

@@ -9,7 +9,8 @@ from typing import Final, NamedTuple
 from drivers.dicom.editing.dictionary import definition_of, name_of
 from drivers.dicom.editing.elements import Element, Item, size_of
 from drivers.dicom.editing.file import DicomFile, ascii_value
-from drivers.dicom.editing.paths import ALL, Path
+from drivers.dicom.editing.integrity import Integrity
+from drivers.dicom.editing.paths import ALL, Path, paired_steps
 from drivers.dicom.editing.selection import Attribute, character_sets_of, holders, items_at, matching, select
 from drivers.dicom.editing.values import (
     LOCALISED,
@@ -57,6 +58,7 @@ class DicomDraft:
         self._uids: Final = {tag: ascii_value(self._file.root, tag) for tag in _HEADER_UIDS}
         self._unsaved: Final[dict[Element, _Values]] = {}  # joined once, not once for each value
         self._original: Final = self._file.root.pieces()
+        self._integrity: Final = Integrity(self._file.root)
         self._is_changed = False
 
     def scopes(self, path: Path) -> Sequence[_Scope]:
@@ -76,6 +78,9 @@ class DicomDraft:
         texts: list[str] = []
         for item in holders(self._start(path, scope), path):
             attributes = [Attribute(item, element, path.last.vr) for element in matching(item, path.last)]
+            if _is_whole(path) and attributes and attributes[0].vr not in {"", *TEXT_VRS}:
+                texts.append(_size_text(attributes[0]))
+                continue
             values = [value for found in attributes for value in _values_at(found, path, default_vr="LO")]
             values = values if path.last.number else values[:1]
             if not values and any(step.number == ALL for step in path.steps[:-1]):
@@ -95,6 +100,19 @@ class DicomDraft:
 
     def copy(self, target: Path, source: Path, scope: _Scope) -> None:
         """Copy all values or items. If the source is absent, an existing target is emptied."""
+        if not (count := paired_steps(target, source)):
+            self._copy(target, source, scope)
+            return
+        self._save()
+        items = list(holders(self._start(target, scope), target._replace(steps=target.steps[: count + 1])))
+        target, source = (
+            path._replace(steps=path.steps[count:], is_relative=True, is_any_depth=False)
+            for path in (target, source)
+        )
+        for item in items:
+            self._copy(target, source, item)
+
+    def _copy(self, target: Path, source: Path, scope: _Scope) -> None:
         originals = self._select(source, scope) if _is_whole(source) else []
         if _is_whole(target) and len(originals) == 1 and originals[0].vr not in TEXT_VRS:
             data = originals[0].load()
@@ -166,11 +184,10 @@ class DicomDraft:
             return self._content
         if root.find(_DIRECTORY_RECORDS) is not None:
             raise ValueError("found a DICOMDIR, expected an object: an edit would invalidate its offsets")
+        self._integrity.check()
         for tag, header_tag in _HEADER_UIDS.items():
             if (uid := ascii_value(root, tag)) == self._uids[tag]:
                 continue
-            if not uid:
-                raise ValueError(f"found no {name_of(tag)} after the edit, expected one in every object")
             element = meta.find(header_tag) or meta.add(header_tag, "UI")
             meta.store(element, ValueCodec("", "UI").join([uid.encode()]))
         return self._file.encode()
@@ -285,6 +302,12 @@ def check_text(path: Path, text: str) -> None:
 
 def _is_whole(path: Path) -> bool:
     return bool(path.steps) and not path.last.number and not path.component
+
+
+def _size_text(attribute: Attribute) -> str:
+    """Return the number of items in a sequence or of bytes in a binary value, or "" if there are none."""
+    size = len(items_at(attribute, ALL)) if attribute.vr == "SQ" else size_of(attribute.element.value)
+    return str(size or "")
 
 
 def _split(text: str, vr: str) -> list[str]:

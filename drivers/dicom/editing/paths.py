@@ -143,6 +143,28 @@ def _within(path: Path, scope: Path) -> Path:
     return path._replace(steps=path.steps[count:], is_relative=True, is_any_depth=False)
 
 
+def paired_steps(target: Path, source: Path) -> int:
+    """Return the number of leading steps, up to a `[*]`, by which both paths of a copy mean the same items.
+
+    Raises ValueError if both have further wildcards, whose matches cannot be paired.
+    """
+    count = 0
+    if (target.is_relative, target.is_any_depth) == (source.is_relative, source.is_any_depth):
+        for number, (first, second) in enumerate(zip(target.steps[:-1], source.steps[:-1], strict=False), 1):
+            if first._replace(vr="") != second._replace(vr=""):
+                break
+            count = number if first.number == ALL else count
+    if all(
+        (path.is_any_depth and not count) or any(step.number == ALL for step in path.steps[count:])
+        for path in (target, source)
+    ):
+        raise ValueError(
+            "found wildcards in both paths that do not name the items of one sequence, expected an index "
+            "such as [1] in the source, or each with relative paths"
+        )
+    return count
+
+
 def _check_use(path: Path, use: PathUse, text: str) -> None:
     last, vr = path.last, path.last.known_vr
     is_meta = not last.is_pattern and last.tag >> 16 == 2

@@ -63,7 +63,7 @@ def source_components(
 
 
 def destination_component(
-    queue: QueueStatus, view: DocumentQueueView, *, task: str, is_uplink: bool
+    queue: QueueStatus, view: DocumentQueueView, *, task: str, is_uplink: bool, activity: int = 0
 ) -> Component:
     """Return the component of a destination.
 
@@ -92,6 +92,7 @@ def destination_component(
         pending_age_ns=0 if awaiting else round((view.oldest_s or 0) * NS_PER_S),
         unit="documents",
         progress=queue.delivered + queue.refused + queue.lost + awaiting,
+        activity=0 if queue.trouble else activity,  # retries read the same bytes again
         tasks=(task,),
         depends_on=(component_id(ComponentKind.UPLINK, queue.name),) if is_uplink else (),
         message=warnings[0] if len(warnings) == 1 else "",

@@ -80,7 +80,9 @@ class EditedDelivery:
                 del self._results[next(iter(self._results))]
         if result is None:
             return outgoing
-        return msgspec.structs.replace(outgoing, document=result[0], chunks=result[1].chunks, file=None)
+        return msgspec.structs.replace(
+            outgoing, document=result[0], chunks=result[1].chunks, file=None, original_digest=document.digest
+        )
 
     def close(self) -> None:
         """Stop the thread."""

@@ -60,12 +60,18 @@ class DocumentOperations:
     """
 
     def __init__(
-        self, service: DocumentService, *, look: ReadFields, translate: Translate = _no_translation
+        self,
+        service: DocumentService,
+        *,
+        look: ReadFields,
+        translate: Translate = _no_translation,
+        needs_route: Callable[[str, str], bool] = lambda _name, _type: False,
     ) -> None:
         """`look` extracts fields from a document; `translate` returns what the current routes send.
 
-        Both may block.
+        Both may block. `needs_route` is `RouteEdits.needs_route`.
         """
+        self._needs_route: Final = needs_route
         self._translate: Final = translate
         self._service: Final = service
         self._read_fields: Final = look
@@ -204,6 +210,8 @@ class DocumentOperations:
             )
         store, _ = self._service.require_open()
         positions = {match.position for match in matches}
+        if positions and self._service.has_edits(name):
+            await self._check_routed(name, set(positions))
         count = 0
         receipt = None
         records = self._service.documents(after=_before(min(positions))) if positions else iter(())
@@ -224,6 +232,23 @@ class DocumentOperations:
         if receipt is not None:
             await wait_committed(receipt, store)
         return count
+
+    async def _check_routed(self, name: str, positions: set[Position]) -> None:
+        """Refuse a replay of documents that would be dead-lettered because no route selects their edit."""
+        records = self._service.documents(after=_before(min(positions)))
+
+        def check_batch() -> bool:
+            batch = _next_batch(records, positions)
+            for stored in batch:
+                if self._needs_route(name, stored.document.type) and self._translate(stored, name) is None:
+                    raise DocumentOperationError(
+                        f"no route sends document {id_text(stored.id)} to {name}, so its edit is unknown: "
+                        "add a matching route and reload, or select other documents. Nothing was requeued"
+                    )
+            return bool(batch)
+
+        while await self._service.finder.run(check_batch):
+            """Other work may use the thread between batches."""
 
     async def retry(self, name: str, ids: tuple[Position, ...] = ()) -> int:
         """Resend the dead-lettered documents in `ids`, or all of them if it is empty. Return the count."""

@@ -80,7 +80,10 @@ class DocumentRequests:
         self.view: Final = view
         self._service: Final = service
         self._operations: Final = DocumentOperations(
-            service, look=self._read_fields, translate=self._translate
+            service,
+            look=self._read_fields,
+            translate=self._translate,
+            needs_route=self._needs_route,
         )
         self._audit: Final = audit
         self._types: Final = types
@@ -247,6 +250,9 @@ class DocumentRequests:
     def _load(self, stored: StoredDocument, max_bytes: int = 0) -> bytes:
         store, _ = self._service.require_open()
         return store.spool.read(stored.document, max_bytes)
+
+    def _needs_route(self, destination: str, type_: str) -> bool:
+        return self._translations.edits.needs_route(destination, type_)
 
     def _translate(self, stored: StoredDocument, destination: str) -> Translation | None:
         """Return what the current routes would send to a destination for this document. Blocks."""

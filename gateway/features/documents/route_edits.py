@@ -52,6 +52,10 @@ class RouteEdits:
         """Return whether any route to the destination has an edit."""
         return destination in self._edited
 
+    def needs_route(self, destination: str, type_: str) -> bool:
+        """Return whether the destination gets edited documents of a type, and so none without a route."""
+        return type_ in self._edits_to.get(destination, ())
+
     def destinations(
         self, type_: str, content: Content, *, source: str, fields: Mapping[str, str]
     ) -> list[str]:

@@ -341,7 +341,11 @@ class Documents(Service[DocumentsSpec]):
             driver = "" if running is None else running.spec.driver
             view = queue_view(queue, driver=driver, now_ns=now_ns, counters={})
             yield destination_component(
-                queue, view, task=f"{TASK} to {queue.name}", is_uplink=driver == UPLINK
+                queue,
+                view,
+                task=f"{TASK} to {queue.name}",
+                is_uplink=driver == UPLINK,
+                activity=0 if running is None else running.activity,
             )
 
     def status(self) -> DocumentsView:

@@ -127,7 +127,16 @@ def test_frames_are_written_one_at_a_time(tmp_path):
     [
         ("SC_rgb_rle_2frame", {"NumberOfFrames": 3}, "found 2 frames, expected 3"),
         ("SC_rgb_rle_2frame", {"NumberOfFrames": 1}, "frame 2 does not match"),
-        ("MR_small_jp2klossless", {"Rows": 32}, "frame 1 is not valid JPEG 2000"),
+        ("MR_small_jp2klossless", {"Rows": 32}, "found 64 rows, 64 columns .* in frame 1, expected 32 rows"),
+        ("MR_small_jp2klossless", {"Rows": 32, "Columns": 128}, "found 64 rows"),
+        ("MR_small_jpeg_ls_lossless", {"Rows": 32}, "found 64 rows"),
+        ("MR_small_jpeg_ls_lossless", {"Columns": 63}, "found 64 rows"),
+        ("MR_small_jpeg_ls_lossless", {"BitsAllocated": 8, "BitsStored": 8}, "1 x 16 bits"),
+        ("SC_rgb_jpeg_dcmtk", {"Rows": 50, "Columns": 200}, "found 100 rows"),
+        ("SC_rgb_jpeg_gdcm", {"SamplesPerPixel": 1}, "3 x 8 bits"),
+        ("MR_small_RLE", {"Rows": 32}, "found 4096 pixels"),
+        ("MR_small_RLE", {"Columns": 63}, "found 4096 pixels"),
+        ("MR_small_RLE", {"BitsAllocated": 8, "BitsStored": 8}, "found 16 bits per pixel"),
         ("MR_small_RLE", {"Rows": None}, "no valid Rows"),
         ("MR_small_RLE", {"Rows": 20000, "Columns": 20000}, f"{decompression.FRAME_BYTES_MAX >> 20} MiB"),
         ("JPGExtended", {}, "install pylibjpeg-libjpeg"),
@@ -136,6 +145,15 @@ def test_frames_are_written_one_at_a_time(tmp_path):
 def test_images_that_cannot_be_decompressed(tmp_path, name, attributes, reason):
     with pytest.raises(DecompressionError, match=reason):
         decompressed(tmp_path, name, lambda image: image.update(attributes))
+
+
+def test_the_size_of_every_frame_is_checked(tmp_path):
+    def append(image):
+        other = first_frame(dcmread(FILES / "JPEGLSNearLossless_16.dcm"))
+        image.PixelData, image.NumberOfFrames = encapsulate([first_frame(image), other]), 2
+
+    with pytest.raises(DecompressionError, match="in frame 2, expected 64 rows"):
+        decompressed(tmp_path, "MR_small_jpeg_ls_lossless", append)
 
 
 def test_video_has_no_decoder(tmp_path):

@@ -146,5 +146,10 @@ def test_archive_receives_deidentified_objects(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+def test_commitment_covers_only_the_last_version(tmp_path: Path) -> None:
+    run_in_namespace(commitment.commitment_to_a_corrected_object, tmp_path)
+
+
+@pytest.mark.long
 def test_archive_commitment_is_reported_to_modality(tmp_path: Path) -> None:
     run_in_namespace(commitment.commitment_to_a_modality, tmp_path)

@@ -114,10 +114,18 @@ def test_output_is_a_new_private_file(site):
     assert (site / "a.hl7").read_bytes() == message(LINES)
 
 
+def test_preview_names_an_envelope_value_that_a_step_needs(site):
+    file = site / "gateway.yaml"
+    file.write_text(file.read_text().replace("set: {MSH-5: LAB^1}", "copy: {MSH-5: $sender_address}"))
+    assert "pass --sender-address" in preview("a.hl7", "--for", "lab")
+    assert "pass --" not in preview("a.hl7", "--for", "lab", "--sender-address", "127.0.0.1")
+
+
 def test_failed_edit_and_unrouted_message_do_not_hide_the_others(site):
     unknown_ward, admission = message(LINES).replace(b"W1", b"W9"), message(LINES).replace(b"ORU", b"ADT")
     (site / "b.hl7").write_bytes(unknown_ward + admission + message(LINES))
     lines = preview("b.hl7", code=1).splitlines()
+    assert lines.pop(0).endswith("use $sender_address, which is empty in this preview: pass --sender-address")
     assert lines[0].startswith(
         "b.hl7, document 1 from ward to lab: would be dead-lettered: edit step 2 (lookup"
     )

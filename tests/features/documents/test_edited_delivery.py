@@ -276,7 +276,7 @@ def test_replay_refuses_documents_whose_edit_is_unknown(tmp_path):
         await site.accept(ORU, ADT)
         await site.sent()
         await site.reload(route("A", where={"MSH-9.1": "ORU"}))
-        with pytest.raises(DocumentOperationError, match="no route sends document .* to lab"):
+        with pytest.raises(DocumentOperationError, match=r"no route sends document .* to lab"):
             await site.do("replay")
         assert await site.sent() == []
         assert site.documents.status().destinations[0].refused == 0
@@ -286,7 +286,7 @@ def test_replay_refuses_documents_whose_edit_is_unknown(tmp_path):
 
 def test_reading_a_document_counts_as_activity_of_its_destination(tmp_path):
     async def scenario(site):
-        await site.accept(ADT)
+        await site.accept(ADT + b"NTE|1||" + b"x" * 300_000 + b"\r")
         await site.sent()
         (destination,) = (part for part in site.documents.components() if part.id == "destination/lab")
         assert destination.activity > 0

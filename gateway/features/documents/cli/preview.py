@@ -57,6 +57,9 @@ def preview_file(
         raise click.BadParameter(str(error), param_hint=["--source"]) from None
     model = section.sources[source].model
     fields, is_ok, title = {**files.default_envelope(model), **envelope}, True, str(file)
+    for path in files.missing_envelope(section, source, fields, destination=destination):
+        option = "--" + path.removeprefix("$").replace("_", "-")
+        echo(f"{file}: the routes use {path}, which is empty in this preview: pass {option}", err=True)
     try:
         documents = files.split_file(whole, model, previewer.kind_of(source))
         if output is not None and len(documents) > 1:

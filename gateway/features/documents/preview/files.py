@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.config.document_models import SourceModel
+from gateway.config.document_models import DocumentsSpec, SourceModel
 from gateway.config.scalars import choice, format_choices
 from gateway.core.document import ATTACHED_BYTES_MAX, DocumentKind, HeadedKind
 from gateway.core.document_editing import Content
@@ -92,6 +92,19 @@ def as_stored(content: Content, source: SourceModel) -> Content:
     """Return a document as the source would store it."""
     complete = source.completion()
     return content if complete is None else Content.of(complete(read_head(content, 0)))
+
+
+def missing_envelope(
+    section: DocumentsSpec, source: str, fields: Mapping[str, str], *, destination: str | None
+) -> list[str]:
+    """Return the envelope paths that the source supplies and its routes use, but that `fields` lacks."""
+    used: set[str] = set()
+    for route in section.routes:
+        if destination in {None, *route.to} and source in route.carried_sources(section.sources):
+            used.update(route.where)
+            for step in route.edit or ():
+                used.update(step.when, (step.copy_from or {}).values())
+    return [path for path in section.sources[source].model.envelope() if path in used and path not in fields]
 
 
 def default_envelope(source: SourceModel) -> dict[str, str]:

@@ -17,9 +17,9 @@ from pydicom.sequence import Sequence
 from pydicom.uid import DeflatedExplicitVRLittleEndian, ExplicitVRLittleEndian
 
 from drivers.dicom.child.clean_copy import CannotDeidentifyError, write_clean_copy
-from drivers.dicom.child.deidentification import TABLE
 from drivers.dicom.child.pseudonyms import KEY_FILE, Pseudonyms
 from drivers.dicom.child.sending import Sending
+from drivers.dicom.confidentiality import TABLE
 from tests.drivers.dicom.peers import enlarge, images
 
 pytestmark = pytest.mark.filterwarnings("ignore")

@@ -12,6 +12,7 @@ import pytest
 from pynetdicom import AE, _config, dimse_messages, evt
 from pynetdicom.sop_class import CTImageStorage
 
+from drivers.dicom.child import progress
 from drivers.dicom.child.sending import Sending
 from tests.drivers.dicom.peers import enlarge, images
 from tests.timeouts import scaled_timeout
@@ -39,7 +40,7 @@ def large(tmp_path, monkeypatch):
 
 
 @contextlib.contextmanager
-def sending_to_archive(after_each_pdu, *, timeout_s, pdu_bytes=131_072):
+def sending_to_archive(after_each_pdu, *, timeout_s, pdu_bytes=131_072, notify=lambda _: None):
     archive = AE()
     archive.add_supported_context(CTImageStorage)
     archive.maximum_pdu_size = pdu_bytes
@@ -47,7 +48,7 @@ def sending_to_archive(after_each_pdu, *, timeout_s, pdu_bytes=131_072):
     server = archive.start_server(("127.0.0.1", 0), block=False, evt_handlers=handlers)
     settings = {"host": "127.0.0.1", "port": server.server_address[1], "called": "ARCHIVE", "calling": "GW"}
     settings |= {"timeout_s": timeout_s, "idle_s": 0.01, "tls": None, "commit": False, "deidentify": False}
-    sending = Sending(settings, lambda _: None)
+    sending = Sending(settings, notify)
     try:
         yield sending
     finally:
@@ -98,3 +99,26 @@ def test_archive_that_stops_reading_times_out(large):
             assert "did not respond to the storage request within" in sending.send(large)["timeout"]
         finally:
             over.set()
+
+
+@pytest.mark.long
+def test_a_slow_transfer_reports_progress(large, monkeypatch):
+    monkeypatch.setattr(progress, "INTERVAL_S", 0.001)
+    notices = []
+    with sending_to_archive(lambda _: None, timeout_s=scaled_timeout(30), notify=notices.append) as sending:
+        assert sending.send(large) == {"status": 0}
+    assert notices.count({"tell": "progress"}) > 2
+
+
+def test_progress_is_reported_only_for_a_change(monkeypatch):
+    monkeypatch.setattr(progress, "INTERVAL_S", 0.001)
+    sizes, reports, measured = [2, 2, 2, 1, 1], [], threading.Event()
+
+    def measure():
+        if not sizes:
+            measured.set()
+        return sizes.pop() if sizes else 2
+
+    with progress.reporting_progress(measure, lambda: reports.append(len(sizes))):
+        assert measured.wait(scaled_timeout(10))
+    assert reports == [4, 2]

@@ -66,6 +66,12 @@ def replace(path, pattern, text):
         ({"each": "ImageType", "when": {".": "*AL"}, "remove": "."}, "ImageType", "PRIMARY"),
         ({"when": {"ImageType": "PRIMARY"}, "remove": "Modality"}, "Modality", "CT"),
         ({"when": {"ImageType[*]": "PRIMARY"}, "remove": "Modality"}, "Modality", None),
+        ({"when": {IDS: "*"}, "remove": "Modality"}, "Modality", None),
+        ({"when": {IDS: "!2"}, "remove": "Modality"}, "Modality", "CT"),
+        ({"when": {"RequestAttributesSequence": "*"}, "remove": "Modality"}, "Modality", "CT"),
+        ({"when": {"PixelData": "*"}, "remove": "Modality"}, "Modality", None),
+        ({"set": {"Rows": "64", "Columns": "256", "NumberOfFrames": "1"}}, "Rows", 64),
+        ({"remove": ["Rows", "PixelData"]}, "Rows", None),
         ({"when": {"TransferSyntaxUID": "*.1.2.1"}, "remove": "Modality"}, "Modality", None),
         ({"when": {f"{IDS}[*].StudyID": "!X"}, "remove": "Modality"}, "Modality", None),
     ],
@@ -91,6 +97,17 @@ def test_step(step, keyword, expected):
 )
 def test_step_in_a_sequence(step, expected):
     assert other_ids(parse(edit(CT, step))) == expected
+
+
+def test_a_copy_within_a_sequence_pairs_the_items():
+    step = {"copy": {f"{IDS}[*].StudyID": f"{IDS}[*].PatientID"}}
+    assert [item.StudyID for item in parse(edit(CT, step))[IDS]] == ["ABCD1234", "1234ABCD"]
+    image = parse(edit(CT, {"remove": f"{IDS}[2].PatientID"}, step))
+    assert [item.get("StudyID") for item in image[IDS]] == ["ABCD1234", None]
+
+
+def test_an_empty_sequence_does_not_satisfy_a_condition():
+    assert "Modality" in parse(edit(CT, {"set": {IDS: ""}}, {"when": {IDS: "*"}, "remove": "Modality"}))
 
 
 def test_a_copied_sequence_is_independent():
@@ -121,8 +138,10 @@ def test_the_dictionary_equals_that_of_pydicom():
 
 
 def test_numbers_follow_the_byte_order_and_uids_are_padded_with_zero():
-    data = edit(sample("MR_small_bigendian"), {"set": {"Rows": "258", "StudyInstanceUID": "1.2.3"}})
-    assert b"\0\x28\0\x10US\0\2\1\2" in data
+    data = edit(
+        sample("MR_small_bigendian"), {"set": {"PixelPaddingValue:US": "258", "StudyInstanceUID": "1.2.3"}}
+    )
+    assert b"\0\x28\1\x20US\0\2\1\2" in data
     assert b"UI\0\x061.2.3\0" in data
 
 
@@ -144,6 +163,9 @@ def test_private_attributes_in_implicit_vr_need_a_vr_to_be_changed():
         ({"set": {"PatientId": "1"}}, "did you mean PatientID"),
         ({"set": {f"{IDS}.PatientID": "1"}}, r"Sequence\[\*\] for all"),
         ({"set": {"Modality.PatientID": "1"}}, "a sequence before the dot"),
+        ({"copy": {f"{IDS}[*].PatientID": "ReferencedPatientSequence[*].PatientID"}}, "wildcards in both"),
+        ({"copy": {"**.StudyID": "**.PatientID"}}, "wildcards in both"),
+        ({"copy": {"ImageType[*]": "ScanOptions[*]"}}, "wildcards in both"),
         ({"set": {"PatientID.1": "1"}}, "a person's name"),
         ({"set": {"PatientID[2]": "1"}}, "at most 1"),
         ({"set": {"PatientID:US": "1"}}, "expected LO"),
@@ -184,6 +206,11 @@ def test_invalid_steps_are_found_in_the_configuration(step, reason):
         ("CT_small", {"set": {"(0077,1001):LO": "X"}}, "no private creator"),
         ("CT_small", {"set": {"AcquisitionMatrix[2]": "1"}}, "empty value"),
         ("CT_small", {"remove": "SOPInstanceUID"}, "no SOPInstanceUID"),
+        ("CT_small", {"remove": "StudyInstanceUID"}, "no StudyInstanceUID"),
+        ("CT_small", {"copy": {"SeriesInstanceUID": "DeviceUID"}}, "no SeriesInstanceUID"),
+        ("CT_small", {"set": {"Rows": "64"}}, "Rows does not fit the pixel data"),
+        ("CT_small", {"remove": "BitsAllocated"}, "BitsAllocated does not fit"),
+        ("MR_small_RLE", {"set": {"NumberOfFrames": "2"}}, "pixel data is compressed"),
         ("MR_small", {"set": {"PatientName": "Zoë"}}, "ASCII does not have"),
         ("chrRuss", {"charset": "ISO_IR 100"}, "PatientName"),
         ("chrGerm", {"set": {"SpecificCharacterSet": "ISO_IR 192"}}, "converts the text"),

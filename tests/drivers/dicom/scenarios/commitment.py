@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from pydicom.dataset import Dataset
-from pydicom.filereader import read_file_meta_info
+from pydicom.filereader import dcmread, read_file_meta_info
 
 from tests.drivers.dicom.peers import (
     ARCHIVE,
@@ -137,6 +137,58 @@ def commitment_to_a_modality(folder: Path) -> None:
     assert reports[2] == reports[1]
     assert gateway.stop()[0] == 0
     servers[0].shutdown()
+
+
+def commitment_to_a_corrected_object(folder: Path) -> None:
+    """A version that an edit or the archive rejects is not covered by the commitment to an earlier one."""
+    from pynetdicom import AE, evt
+    from pynetdicom.sop_class import StorageCommitmentPushModel as Commitment
+
+    file = next(path for path in images() if path.name == "CT_small.dcm")
+    image, reports = dcmread(file), []
+
+    def commit(event: evt.Event) -> tuple[int, None]:
+        arguments = (event.action_information, 1, Commitment, "1.2.840.10008.1.20.1.1")
+        threading.Timer(0.2, event.assoc.send_n_event_report, arguments).start()
+        return 0, None
+
+    def is_committed(patient: str) -> bool:
+        image.PatientID = patient
+        reports.clear()
+        handlers = [(evt.EVT_N_EVENT_REPORT, lambda event: (reports.append(event.event_type) or 0, None))]
+        association = modality.associate("127.0.0.1", PORT, ae_title="GATEWAY", evt_handlers=handlers)
+        assert association.send_c_store(image).Status == 0
+        until(lambda: queue_status(gateway)["waiting"] == 0, "the end of the delivery", within_s=30)
+        association.send_n_action(request_for([file], "1.2.9"), 1, Commitment, "1.2.840.10008.1.20.1.1")
+        until(lambda: reports, "a report", within_s=30)
+        association.release()
+        return reports == [1]
+
+    archive, modality = AE(ae_title="ARCHIVE"), AE(ae_title="CT1")
+    for sop_class in (image.SOPClassUID, Commitment):
+        archive.add_supported_context(sop_class)
+        modality.add_requested_context(sop_class, image.file_meta.TransferSyntaxUID)
+    handlers = [
+        (evt.EVT_C_STORE, lambda event: 0xC000 if event.dataset.PatientID == "rejected" else 0),
+        (evt.EVT_N_ACTION, commit),
+    ]
+    server = archive.start_server(("127.0.0.1", ARCHIVE), block=False, evt_handlers=handlers)
+    config = site(commit_within="1s")
+    config["documents"]["destinations"]["pacs"]["commit"] = True
+    config["documents"]["routes"] = [{"to": "pacs", "edit": [{"copy": {"StudyID": "PatientID"}}]}]
+    gateway = Gateway(folder / "gateway", config)
+    gateway.start()
+    until(lambda: echo() == "", "an answer to C-ECHO")
+    assert is_committed("first")
+    assert not is_committed("too long for a study ID")
+    assert not is_committed("rejected")
+    gateway.kill()
+    gateway.start()
+    until(lambda: echo() == "", "an answer to C-ECHO")
+    assert not is_committed("rejected")
+    assert is_committed("corrected")
+    assert gateway.stop()[0] == 0
+    server.shutdown()
 
 
 def commitment_on_the_same_association(folder: Path) -> None:

@@ -58,7 +58,8 @@ def edits_with_every_destination_feature(folder: Path) -> None:
     assert [(image.Manufacturer, image.PatientIdentityRemoved) for image in cleaned] == [("ACME", "YES")] * 4
     assert gateway.stop()[0] == 0
     committed = CommittedObjects(gateway.state / "dicom")
-    assert committed.missing(uids) == []
+    classes = {uid: received[uid].SOPClassUID for uid in uids}
+    assert committed.failures(classes, sender="CT1") == {}
     committed.close()
     old.stop()
     research.stop()
