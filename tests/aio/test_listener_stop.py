@@ -20,6 +20,7 @@ from tests.api import web_rig
 from tests.certificates import Authority
 
 NEVER_S = 3600  # a timeout that the test would not survive
+STOP_S = 15  # less than the 30 s after which the event loop ends a TLS shutdown itself
 
 
 @pytest.fixture
@@ -43,7 +44,7 @@ def read_all(client):
 def stop_listener():
     (task,) = [task for task in asyncio.all_tasks() if task.get_coro().__qualname__ == "Listener.serve"]
     task.cancel()
-    return asyncio.wait([task])
+    return asyncio.wait_for(asyncio.wait([task]), STOP_S)
 
 
 def with_client(tls, factory, scenario):
@@ -124,7 +125,7 @@ def test_request_in_progress_gets_a_short_time_for_its_response(tls, factory, mo
 def test_idle_client_does_not_delay_the_stop_of_a_web_server(tls, loop):
     async def scenario():
         with contextlib.ExitStack() as stack:
-            async with web_rig.serving(4, tls[0]) as site:
+            async with asyncio.timeout(STOP_S), web_rig.serving(4, tls[0]) as site:
                 client = await asyncio.to_thread(connect, ("127.0.0.1", site.port), tls[1])
                 stack.enter_context(client).sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
                 head = await asyncio.to_thread(client.recv, 1000)
