@@ -34,6 +34,7 @@ ELSEWHERE = [  # (page, start of the blocks, test that checks all such blocks)
     ("docs/detectors.md", " plant\ndevices:", "tests/pipeline/plan/test_docs_detectors.py"),
     ("docs/development/architecture.md", PLAIN, "tests/examples/test_feature_watchlist.py"),
     ("docs/documents.md", (" map\n", " body\n"), "tests/pipeline/maps/test_docs_translation.py"),
+    ("docs/editing.md", ("\nedit:", "\ncases:"), "tests/features/documents/test_docs_editing.py"),
     ("docs/fleet-enrolment.md", "\n- name:", "tests/test_manual_commands.py"),
     ("docs/maps.md", (PLAIN, " map\n"), "tests/pipeline/maps/test_device_maps.py"),
     ("docs/maps.md", " cases\n", "tests/pipeline/maps/test_docs_translation.py"),
