@@ -220,7 +220,9 @@ class Pump(Receiver):
         self._reason = self._reason or reason
         transport = self._transport
         if transport is not None:
-            if not self._is_closed:  # a second call would detach asyncio's TLS transport from its connection
+            # A second call, or one after the peer's close_notify, would detach asyncio's TLS transport.
+            is_stream_socket = self._socket is not None and not self._is_datagram
+            if not self._is_closed and not (is_stream_socket and transport.is_closing()):
                 self._is_closed = True
                 transport.close()
             try:
