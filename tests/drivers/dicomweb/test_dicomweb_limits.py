@@ -18,7 +18,9 @@ from tests.declared_limits import reaches
 from tests.drivers.dicomweb.web_rig import MULTIPART, VIEWER, multipart
 from tests.timeouts import scaled_timeout
 
-OBJECT = KIND.example({"SOPClassUID": "1.2", "SOPInstanceUID": "1.3"})
+OBJECT = KIND.example(
+    {"SOPClassUID": "1.2", "SOPInstanceUID": "1.3", "StudyInstanceUID": "1.4", "SeriesInstanceUID": "1.5"}
+)
 
 
 class Intake:
