@@ -138,7 +138,7 @@ def code_check(value_sets: ValueSets, *, is_warning: bool = False) -> Check:
         if system is None or code is None:
             return
         if ":" not in system:
-            check_system(value, path, examination, is_warning=is_warning)
+            check_system(value, path, examination)
             return
         has_code = value_sets.has_code(system, code)
         if has_code is None:
@@ -190,15 +190,13 @@ def _check_display(
     examination.report((path, "display"), format_value(name), expected, rule=rule, is_warning=True)
 
 
-def check_system(
-    value: Any, path: ElementPath, examination: Examination, *, is_warning: bool = False
-) -> None:
+def check_system(value: Any, path: ElementPath, examination: Examination) -> None:
     """Check that `system` is an absolute URI, without which a code or identifier is meaningless."""
     system = value.get("system")
     if system is not None and ":" not in system:
         expected = "an absolute URI: http://… or urn:oid:…"
         rule = "definition of system"
-        examination.report((path, "system"), format_value(system), expected, rule=rule, is_warning=is_warning)
+        examination.report((path, "system"), format_value(system), expected, rule=rule)
 
 
 def unit_check(value_sets: ValueSets) -> Check:
@@ -211,7 +209,7 @@ def unit_check(value_sets: ValueSets) -> Check:
 
     def check(value: Any, path: ElementPath, examination: Examination) -> None:
         system, code = value.get("system"), value.get("code")
-        if code is None or code in valid_units or system is None:
+        if code is None or system is None or (system == UNITS and code in valid_units):
             return
         has_code = value_sets.has_code(UNITS, code) if system == UNITS else False
         if has_code is None:

@@ -29,6 +29,7 @@ Clauses = Mapping[str, str]
 NO_EMPTY_VALUES = "JSON, Representations: no empty values; Element: ele-1"
 STRENGTH = "Terminologies, Strength: required codes, and codes of a system"
 LOCAL = "References, Contained Resources: ref-1 and dom-3"
+SYSTEMS = "Data Types, Coding and Identifier: a system is an absolute URI"
 DOCUMENTS = "Bundle, Resolving references; Documents, Document Content"
 THEY_PASS_OVER: Mapping[str, Clauses] = {
     "core": {
@@ -36,6 +37,7 @@ THEY_PASS_OVER: Mapping[str, Clauses] = {
         r"type (id|dateTime)": "Data Types, Primitive Types: their regular expressions",
         r"required binding .*|codes of .*": STRENGTH,
         r"ref-1|dom-3": LOCAL,
+        "definition of system": SYSTEMS,
         "references in Bundles": DOCUMENTS,
         r"elements of Extension|.* of (Extension\.|Patient\.extension:).*|context of .*": (
             "Extensibility, Defining Extensions: their own definitions count"
@@ -49,6 +51,7 @@ THEY_PASS_OVER: Mapping[str, Clauses] = {
         r"type .*": "Data Types, Primitive Types: it takes texts for numbers, and numbers for texts",
         r"max .*": "JSON, Representations: a list where an element can repeat, and nowhere else",
         r"(required binding|codes of) .*": STRENGTH,
+        "definition of system": SYSTEMS,
         "references in Bundles": DOCUMENTS,
         r"(elements|min 1) of (Quantity|Extension|[\w.]+\.(operation|item)\b.*)": (
             "ElementDefinition, contentReference and type: what is defined elsewhere counts all the same"

@@ -54,11 +54,12 @@ def is_ours_only(finding: Finding) -> bool:
     Data Types, string: a string of only whitespace "would be treated as an invalid element value". Reference:
     the URL gives the type, but that engine only checks references that it can resolve. JSON: "an array cannot
     be empty". Coding: the system defines the code, but for Encounter.class that engine only checks the value
-    set.
+    set. Coding.system is an absolute URI, but that engine does not always check it.
     """
     is_blank = re.fullmatch(r"'\s*'", finding.found) is not None
     is_other = finding.found == "an empty list" or finding.place == "Encounter.class.code"
-    return is_blank or is_other or finding.found.startswith("a reference to ")
+    is_system = finding.rule == "definition of system"
+    return is_blank or is_other or is_system or finding.found.startswith("a reference to ")
 
 
 def difference(our_errors: Iterable[Finding], peer_errors: Iterable[tuple[str, str]]) -> str:

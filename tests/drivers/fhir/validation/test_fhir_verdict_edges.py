@@ -221,3 +221,9 @@ def test_unknown_names_stay_out_of_the_reason_for_a_refusal(members):
     reason = _summary(errors_in(f'{{"resourceType":"Patient",{members}}}'.encode()))
     assert "unknown element at Patient" in reason
     assert "Secret" not in reason
+
+
+def test_the_system_of_a_unit_is_absolute_even_if_its_code_was_valid_before():
+    for system, expected in (("http://unitsofmeasure.org", "valid"), ("ucum", "error")):
+        quantity = {"value": 1, "system": system, "code": "mg"}
+        assert verdict({**OBSERVATION, "valueQuantity": quantity}) == expected
