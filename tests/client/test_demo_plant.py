@@ -152,6 +152,7 @@ def test_the_pump_starts_high_stops_low_and_counts_its_hours() -> None:
     assert tank.pump_s > initial_s
 
 
+@pytest.mark.long
 def test_meter_shows_the_pump_inrush() -> None:
     plant = Plant()
     plant.tank.level_m, plant.tank.valve = 1.29, 1.0

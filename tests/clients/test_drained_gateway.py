@@ -6,6 +6,7 @@ import asyncio
 from contextlib import aclosing, asynccontextmanager
 
 import edge_gateway as eg
+import pytest
 
 from gateway.cluster.storage.drain import Drain, DrainingAuthoriser
 from gateway.cluster.storage.server import RpcServer
@@ -69,6 +70,7 @@ client.close();
 """
 
 
+@pytest.mark.long
 @in_loop
 async def test_javascript_client_moves_to_the_gateway_named_by_the_drain() -> None:
     async with two_gateways() as (address, leave):

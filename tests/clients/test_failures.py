@@ -104,6 +104,7 @@ async def test_unreachable_gateway_raises_unavailable_or_is_skipped(tmp_path: Pa
         await client.write("a", "1")
 
 
+@pytest.mark.long
 @in_loop
 async def test_interrupted_uploads_and_downloads_resume(tmp_path: Path) -> None:
     dropper, content = ResponseDropper(), random.Random(7).randbytes(5 * MIB + 3)
@@ -304,6 +305,7 @@ console.log(JSON.stringify({ held, isSame, wasThere, heard }));
 """
 
 
+@pytest.mark.long
 @in_loop
 async def test_javascript_sdk_recovers_from_lost_responses(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -343,6 +345,7 @@ def test_invalid_client_options_are_rejected(addresses: Any, options: Any, says:
         eg.AsyncClient(*addresses, **options)
 
 
+@pytest.mark.long
 def test_port_is_optional() -> None:
     addresses = ["gw1", "10.0.0.11", "10.0.0.11:1", "::1", "[::1]", "[::1]:1", "fd00::1:7410"]
     assert [address_of(text) for text in addresses] == [

@@ -60,18 +60,17 @@ def laws_of(name):
     return applicable_laws(ROOT / folder / "quality.yaml", section)
 
 
-MARKS = {"j1939": [pytest.mark.long], "canopen": [pytest.mark.long]}  # protocols on top of the "can" driver
-MARKS["webhook"] = [pytest.mark.long]  # the second kind of link of the "http" driver
-MARKS["mqtt"] = [pytest.mark.long]  # each law waits for minutes of virtual time
-MARKS["bacnet"] = MARKS["bacnet-cov"] = [pytest.mark.long]  # for the time budget of the ordinary suite
-MARKS["logix"] = [pytest.mark.long]  # for the time budget of the ordinary suite
-MARKS["sparkplug"] = [pytest.mark.long]  # for the time budget of the ordinary suite
-MARKS["snmp"] = [pytest.mark.long]  # for the same reason
+# The ordinary run has time for one polled and one event-driven protocol. The laws of the others are `long`.
+ORDINARY = ("modbus", "iec104")
 
 
 @pytest.mark.parametrize(
     ("name", "law"),
-    [pytest.param(name, law, marks=MARKS.get(name, ())) for name in SUBJECTS for law in laws_of(name)],
+    [
+        pytest.param(name, law, marks=() if name in ORDINARY else pytest.mark.long)
+        for name in SUBJECTS
+        for law in laws_of(name)
+    ],
 )
 def test_law(name, law):
     check_in_virtual_time(law, SUBJECTS[name][0])

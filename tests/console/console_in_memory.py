@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from pathlib import Path
+from types import CodeType
 from typing import Any, Final
 from urllib.parse import unquote
 
+import jinja2
 import msgspec
+from jinja2.bccache import Bucket
 
 from gateway.api.management.wire import (
     VERSION,
@@ -110,9 +113,27 @@ class Gateway(asyncio.Transport):
         return 200, {"name": name, "role": role, "kind": "session", "reads_documents": False}
 
 
+class _TemplateCache(jinja2.BytecodeCache):
+    """Compiled templates, shared by all consoles: compiling them takes longer than most tests do."""
+
+    def __init__(self) -> None:
+        self._code: Final[dict[tuple[str, str], CodeType | None]] = {}
+
+    def load_bytecode(self, bucket: Bucket) -> None:
+        bucket.code = self._code.get((bucket.key, bucket.checksum))
+
+    def dump_bytecode(self, bucket: Bucket) -> None:
+        self._code[bucket.key, bucket.checksum] = bucket.code
+
+
+_COMPILED_TEMPLATES: Final = _TemplateCache()
+
+
 def console(folder: Path) -> ConsoleApp:
     """Return a console that is not connected to a gateway."""
-    return ConsoleApp(folder / "no-gateway", tls=ServerTls(folder))
+    app = ConsoleApp(folder / "no-gateway", tls=ServerTls(folder))
+    app._frame._templates.bytecode_cache = _COMPILED_TEMPLATES
+    return app
 
 
 Headers = dict[str, "str | list[str]"]

@@ -35,6 +35,7 @@ def no_administrator(console: Console) -> Iterator[Callable[[], None]]:
     users.path.write_bytes(before)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("scheme", "rules"), [pytest.param("light", None, marks=pytest.mark.long), ("dark", ["color-contrast"])]
 )

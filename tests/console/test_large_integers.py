@@ -38,6 +38,7 @@ def enter(page, number):
     assert preview.value.json() == {"value": number}
 
 
+@pytest.mark.long
 def test_a_uint64_is_written_and_shown_exactly(open_page, plant):
     page = open_tag(open_page)
     for number in (2**53 + 1, 2**64 - 1):

@@ -34,6 +34,7 @@ def test_values_update_automatically(open_page: Callable[..., Any]) -> None:
     assert not page.locator("#not-live").is_visible()
 
 
+@pytest.mark.long
 def test_frozen_console_is_flagged_within_four_seconds_and_recovers(
     open_page: Callable[..., Any], console: Console
 ) -> None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.seeds import seeds
 from tests.simulation.doubting import run_seed
 
 
+@pytest.mark.long
 @seeds(2, of=60)
 def test_honest_members_agree_despite_byzantine_members(seed: int) -> None:
     run_seed(seed)

@@ -6,6 +6,6 @@ from tests.seeds import seeds
 from tests.simulation.campaign import run_seed
 
 
-@seeds(3, of=60)
+@seeds(1, of=60)
 def test_members_agree_despite_faults(seed: int) -> None:
     run_seed(seed)

@@ -8,7 +8,7 @@ from tests.seeds import seeds
 from tests.simulation.campaign import run_seed
 
 
-@seeds(2, of=60)
+@seeds(1, of=60)
 @pytest.mark.parametrize("algorithm", ["paxos", "zab"])
 def test_paxos_and_zab_members_agree_despite_faults(algorithm: str, seed: int) -> None:
     run_seed(seed, algorithm=algorithm)

@@ -326,7 +326,10 @@ def test_leader_change_resets_lease_ttl() -> None:
     assert first.node.members[GROUP].store.get(b"k") is None
 
 
-@pytest.mark.parametrize("algorithm", ["raft", "paxos", "pbft"])
+@pytest.mark.parametrize(
+    "algorithm",
+    ["raft", pytest.param("paxos", marks=pytest.mark.long), pytest.param("pbft", marks=pytest.mark.long)],
+)
 def test_the_log_stays_small_however_much_is_written(algorithm: str) -> None:
     if algorithm == "pbft":
         world: World = DoubtingWorld(1, nodes=4, liars=0)

@@ -100,7 +100,10 @@ class Watcher:
         self._told = self._course.after
 
 
-@pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
+@pytest.mark.parametrize(
+    "algorithm",
+    ["raft", pytest.param("paxos", marks=pytest.mark.long), pytest.param("zab", marks=pytest.mark.long)],
+)
 def test_every_revision_is_seen_once_and_in_order(algorithm: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_module, "CHANGES_MAX", 30)
     seen = gaps = 0

@@ -90,6 +90,7 @@ def test_alarms_survive_kill_device_loss_and_reload(
         assert list(dict.fromkeys(sequences)) == sorted(set(sequences))  # some are resent after a kill
 
 
+@pytest.mark.long
 def test_alarms_can_be_acknowledged_over_mqtt(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

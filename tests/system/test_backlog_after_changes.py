@@ -25,6 +25,7 @@ def warnings(gateway: Gateway) -> str:
     return "\n".join(gateway.get("/healthz").json["warnings"])
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize(
@@ -68,6 +69,7 @@ def test_restored_rule_delivers_values_buffered_before_rollback(
         assert "removed" not in warnings(gateway)
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize(

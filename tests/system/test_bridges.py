@@ -122,6 +122,7 @@ def test_bridge_forwards_values_and_routes_commands_back(
     assert sent().count(("show-1/ok", True)) == 1, "the quality is written when it changes"
 
 
+@pytest.mark.long
 def test_lost_source_is_flagged_and_reconnected_target_gets_latest_value(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -230,6 +231,7 @@ def test_substituted_value_is_bridged_also_after_restart(
     until(lambda: board_speed(board) == 30.0, "and again")
 
 
+@pytest.mark.long
 def test_lost_write_is_retried_after_target_shows_old_value(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

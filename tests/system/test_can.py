@@ -113,6 +113,7 @@ def truck(channel: str) -> Iterator[subprocess.Popen[str]]:
             process.kill()
 
 
+@pytest.mark.long
 @pytest.mark.interop
 def test_set_point_reaches_engine_and_silent_engine_gets_bad_quality(
     tmp_path: Path, make_gateway: Callable[..., Gateway]

@@ -123,6 +123,7 @@ def stored_by_run(gateway, name):
     ]
 
 
+@pytest.mark.long
 def test_values_arrive_with_quality_and_time(broker, pair):
     sender, collector = pair
     publish(broker, [{"count": 1, "fixed": 2.5}, {"count": "x"}, {"count": 3}])

@@ -65,7 +65,10 @@ def test_check_finds_certificates_that_cannot_be_used(tmp_path: Path) -> None:
     assert "contains no certificate" in done.stdout
 
 
-@pytest.mark.parametrize("command", ["check", "run", "plan"])
+@pytest.mark.parametrize(
+    "command",
+    [pytest.param("check", marks=pytest.mark.long), "run", pytest.param("plan", marks=pytest.mark.long)],
+)
 def test_missing_configuration_exits_78(command: str, tmp_path: Path) -> None:
     done = as_process(command, str(tmp_path / "nowhere"), cwd=tmp_path)
     assert done.returncode == 78
@@ -73,6 +76,7 @@ def test_missing_configuration_exits_78(command: str, tmp_path: Path) -> None:
     assert not (tmp_path / "state").exists()
 
 
+@pytest.mark.long
 def test_run_of_an_invalid_configuration_reports_every_error_and_opens_nothing(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text("version: 2\ngateway: {nam: x}\n")
     done = as_process("run", str(tmp_path), "--state", str(tmp_path / "state"))

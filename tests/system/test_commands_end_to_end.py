@@ -339,6 +339,7 @@ def own(
         yield make
 
 
+@pytest.mark.long
 def test_retained_and_queued_commands_are_not_executed_at_startup(own: Callable[..., Rig]) -> None:
     rig = own()
     rig.send("sp", {"id": "kept", "v": 11}, retain=True)

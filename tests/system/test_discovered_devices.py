@@ -64,6 +64,7 @@ def history(gateway, device):
     return [value for point, value, *_ in rows if point.name == f"{device}/t"]
 
 
+@pytest.mark.long
 def test_new_device_loses_no_message_and_disturbs_no_other(broker, make_gateway):
     gateway = start(make_gateway(site(broker, max_devices=2)))
     [boiler] = gateway.link("sensors")["devices"]

@@ -50,6 +50,7 @@ def site(plant: Plant, port: int, disk: Path) -> dict[str, Any]:
     }
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize(

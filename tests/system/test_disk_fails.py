@@ -77,6 +77,7 @@ def disk(tmp_path: Path) -> Iterator[FailingDisk]:
     failing_disk.close()
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("on_failure", ["stop", pytest.param("live_only", marks=pytest.mark.long)])

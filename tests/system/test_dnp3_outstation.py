@@ -115,6 +115,7 @@ def test_opendnp3_starts_up_reads_every_kind_and_receives_events(
     until(is_lost, "the device is gone: not online, communication lost")
 
 
+@pytest.mark.long
 def test_opendnp3_controls_reach_the_device(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
     gateway, client = master
 

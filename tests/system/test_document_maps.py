@@ -99,6 +99,7 @@ def test_each_result_arrives_exactly_once_despite_kills(
     assert "DOE" not in gateway.logs()
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_untranslatable_document_is_dead_lettered_and_can_be_retried(
     tmp_path: Path, make_gateway: Callable[..., Gateway]

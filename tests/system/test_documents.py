@@ -131,6 +131,7 @@ def test_failed_destination_can_be_skipped_held_and_restored_from_backup(
     assert "DOE" not in gateway.logs() + other.logs() + str(other.audit("documents"))
 
 
+@pytest.mark.long
 def test_reload_adds_changes_and_removes_document_routing(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.editing_rig import message
 from tests.drivers.hl7.peer_programs import peer_program
@@ -9,6 +11,7 @@ from tests.system.document_rig import command, drop
 from tests.system.waiting import until
 
 
+@pytest.mark.long
 def test_the_acknowledgement_of_an_edited_control_id_completes_the_delivery(tmp_path, make_gateway):
     (tmp_path / "in").mkdir()
     port = free_port()

@@ -154,6 +154,7 @@ def test_c104_receives_every_type_spontaneously_and_by_interrogation(
     until(lambda: any(event["quality"] & 128 for event in client.values(address)), "the device is gone: IV")
 
 
+@pytest.mark.long
 def test_c104_commands_reach_the_device(plant: Plant, centre: tuple[Gateway, ControlCentre]) -> None:
     gateway, client = centre
     assert client.order("clock")

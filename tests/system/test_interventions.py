@@ -148,6 +148,7 @@ def test_calculated_counter_continues_after_restart(
     assert until(count, "a value") > seen
 
 
+@pytest.mark.long
 def test_corrupt_overrides_file_blocks_all_commands(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

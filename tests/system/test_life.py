@@ -82,6 +82,7 @@ def test_kill_triggers_the_last_will(
         assert offline["gateway"] == "gw"
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_cryptography_is_not_loaded_without_certificates(
     plant: Plant, make_gateway: Callable[..., Gateway]
@@ -195,6 +196,7 @@ def test_unresolvable_hosts_do_not_stop_it(make_gateway: Callable[..., Gateway],
     assert gateway.stop()[0] == 0
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_logs_are_human_readable_unless_stderr_is_journald(
     make_gateway: Callable[..., Gateway], plant: Plant
@@ -214,6 +216,7 @@ def drain(datagrams: socket.socket) -> None:
         datagrams.recv(4096)
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_systemd_readiness_and_watchdog_notifications(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
@@ -244,6 +247,7 @@ def test_systemd_readiness_and_watchdog_notifications(
         assert "Fatal Python error: Aborted" in gateway.log
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_journal_open_failure_is_reported_in_one_line(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
@@ -283,6 +287,7 @@ def test_two_gateways_do_not_share_a_journal(
     assert first.stop()[0] == 0
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_http_port_in_use_is_reported_in_one_line(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
     with socket.socket() as blocker:

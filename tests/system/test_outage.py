@@ -310,6 +310,7 @@ def plant_reads(plant: Plant, gateway: Gateway) -> int:
 # Rejected messages
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_rejected_topic_is_quarantined_and_other_topics_flow(
@@ -387,6 +388,7 @@ def set_password(file: Path, user: str, password: str) -> None:
     subprocess.run([program, "-c", "-b", str(file), user, password], check=True, capture_output=True)
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_rejected_credentials_are_logged_once_and_nothing_is_lost(

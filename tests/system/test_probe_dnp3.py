@@ -48,6 +48,7 @@ def test_probe_reads_files_and_attributes_and_sets_the_time(
         assert code == 1, output
 
 
+@pytest.mark.long
 def test_probe_uses_a_link_from_a_configuration(tmp_path: Path, make_gateway: Callable[..., Gateway]) -> None:
     port = free_port()
     start(make_gateway(site(port, tmp_path / "nothing")))

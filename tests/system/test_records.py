@@ -66,6 +66,7 @@ def command(gateway, *arguments):
     return result.stdout + result.stderr
 
 
+@pytest.mark.long
 def test_each_cycle_is_one_message_and_an_audited_acknowledgement(press, tmp_path, make_gateway):
     require("paho")
     with mosquitto(tmp_path) as broker:

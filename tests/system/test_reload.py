@@ -82,6 +82,7 @@ def test_a_reload_restarts_only_what_changed(
         assert gateway.log.count("task crashed") == 0
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_reload_keeps_the_backlog_and_messages_in_flight(

@@ -68,6 +68,7 @@ def late(listener: PahoListener, topic: str) -> list[ReceivedMessage]:
     return [message for message in listener.on(topic) if message.json.get("h")]
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_send_time_corrections_apply_to_backlog_and_values_arrive_once(rig: Any, plant: Plant) -> None:

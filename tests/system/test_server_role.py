@@ -84,6 +84,7 @@ def registers(client: ModbusTcpClient, address: int, count: int) -> list[int] | 
     return response.exception_code if response.isError() else response.registers
 
 
+@pytest.mark.long
 def test_registers_show_current_point_values(plant: Plant, served: tuple[Gateway, ModbusTcpClient]) -> None:
     gateway, client = served
     plant._write(1, 104, 4321)
@@ -101,6 +102,7 @@ def test_registers_show_current_point_values(plant: Plant, served: tuple[Gateway
     assert 'gateway_server_connections{server="hmi"} 1' in gateway.get("/metrics").body.decode()
 
 
+@pytest.mark.long
 def test_bad_value_gives_sentinel_or_exception_instead_of_stale_value(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:

@@ -84,6 +84,7 @@ def test_stale_desired_value_requires_confirmation(
         until(lambda: (cloud.talk().reported, cloud.shadow.delta) == ({"sp": 80}, {}), "both agree")
 
 
+@pytest.mark.long
 def test_local_command_updates_the_desired_value(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -129,6 +130,7 @@ def test_documents_are_files_on_the_gateway(
         )
 
 
+@pytest.mark.long
 def test_shadow_converges_after_broker_loses_its_state(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

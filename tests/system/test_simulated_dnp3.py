@@ -61,6 +61,7 @@ def test_opendnp3_receives_changes_and_sends_controls(tmp_path: Path) -> None:
             master.close()
 
 
+@pytest.mark.long
 def test_probe_reports_timeouts_and_rejections(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
     with simulator(str(tmp_path), "--listen", "127.0.0.1:0", protocol="dnp3") as running:

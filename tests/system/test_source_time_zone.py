@@ -6,6 +6,8 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from tests.system.document_rig import command, count_delivered_files, drop, site
 from tests.system.process import Gateway
 from tests.system.waiting import until
@@ -20,6 +22,7 @@ cases: [{name: none, example: computed, given: ["MSH|^~\\\\&|||||||ADT^A01"], ex
 """
 
 
+@pytest.mark.long
 def test_source_time_zone_is_applied_and_missing_one_is_reported(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -101,6 +101,7 @@ def test_expired_certificate_is_reported(
         assert gateway.log.count("link is down") <= 2  # not logged on every retry
 
 
+@pytest.mark.long
 def test_invalid_pem_file_aborts_startup_with_one_line(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:

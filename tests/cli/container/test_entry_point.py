@@ -57,6 +57,7 @@ def health_command(container):
     return result.exit_code, json.loads(result.output)["status"]
 
 
+@pytest.mark.long
 def test_an_empty_volume_starts_stays_alive_with_a_dead_device_and_stops_cleanly(tmp_path):
     with entry_point(tmp_path) as container:
         assert [create_administrator(container), create_administrator(container)] == [200, 409]

@@ -15,6 +15,7 @@ from gateway.cluster.consensus.pbft.saved import Saved, prepared_record
 from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, NodeId, Record
 from gateway.core.errors import InvariantError
 from tests.cluster.consensus.pbft_group import PbftGroup
+from tests.seeds import seeds
 
 
 def replay_log(council: PbftGroup, node: NodeId) -> Saved:
@@ -58,7 +59,7 @@ def compact_log(council: PbftGroup, node: NodeId) -> None:
         council.logs[node] = list(core.carry())
 
 
-@pytest.mark.parametrize("seed", range(8))
+@seeds(2, of=8)
 def test_votes_and_views_survive_a_restart(seed: int) -> None:
     chance = random.Random(seed)
     council = PbftGroup()

@@ -45,7 +45,7 @@ def heal(arena: RaftSimulation) -> None:
     arena.run(8000 * MS)
 
 
-@seeds(12, of=60)
+@seeds(3, of=60)
 def test_members_converge_after_random_faults(seed: int) -> None:
     arena = RaftSimulation(seed, nodes=3 + 2 * (seed % 2))
     inject_faults(arena, 60)

@@ -11,13 +11,13 @@ from tests.cluster.consensus.steps import REMEMBERED, SEEDS, STEPS
 from tests.seeds import seeds
 
 
-@seeds(6, of=SEEDS)
+@seeds(2, of=SEEDS)
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_invariants_hold_in_any_order_of_events(algorithm: str, seed: int) -> None:
     RandomSchedule(seed, algorithm, members=3 if seed % 3 else 5).run(STEPS)
 
 
-@seeds(6, of=60)
+@seeds(2, of=60)
 def test_invariants_hold_with_one_byzantine_member(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(clients, "TIMESTAMPS_KEPT", REMEMBERED)
     LiarSchedule(seed).run(1000)

@@ -15,7 +15,7 @@ from tests.cluster.replication import trials
 from tests.cluster.replication.simulator import OTHERS
 from tests.cluster.replication.trials import GOALS, OTHER_DEMAND_RATIO_MAX
 
-LONG = {"auto_tune"}
+LONG = {"auto_tune", "priority", "adaptive", "predictive"}
 
 
 @pytest.mark.parametrize(

@@ -78,8 +78,10 @@ def test_success_and_warnings_complete_a_transfer_and_a7xx_is_retried(tmp_path: 
     ("failure", "reason", "ids", "expected"),
     [
         (0xA700, "A700", "aaabaca", OVERTAKEN),
-        (0x0213, "0213", "aaabaca", OVERTAKEN),
-        ("abort", "was lost", "aaaaadddddd", [*["waits"] * 4, "refused", *OUTAGE]),
+        pytest.param(0x0213, "0213", "aaabaca", OVERTAKEN, marks=pytest.mark.long),
+        pytest.param(
+            "abort", "was lost", "aaaaadddddd", [*["waits"] * 4, "refused", *OUTAGE], marks=pytest.mark.long
+        ),
         pytest.param("hang", "within 2 s", "aaaaaabaca", [*OUTAGE, *OVERTAKEN[3:]], marks=pytest.mark.long),
     ],
 )

@@ -325,6 +325,7 @@ def simulate(seed: int, **options: bool) -> LinkSimulation:
     return line
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
 @seeds(1, of=5, name="block")
 def test_every_event_arrives_and_repeats_only_after_a_missing_confirm(block: int, is_noisy: bool) -> None:

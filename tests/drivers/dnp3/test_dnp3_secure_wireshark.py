@@ -7,6 +7,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import requests
@@ -42,6 +44,7 @@ def everything() -> list[bytes]:
     return [octets for _, octets in stations.wire]
 
 
+@pytest.mark.long
 def test_wireshark_decodes_every_fragment_and_object_size(tmp_path: Path) -> None:
     sent = everything()
     for octets, packet in zip(sent, dissect(tmp_path, sent), strict=True):

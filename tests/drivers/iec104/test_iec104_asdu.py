@@ -69,7 +69,11 @@ def test_a_captured_sequence_shares_one_address() -> None:
     assert len(asdu.column("siq")) == 9
 
 
-@pytest.mark.parametrize("sizes", SIZES, ids=str)
+@pytest.mark.parametrize(
+    "sizes",
+    [pytest.param(case, marks=pytest.mark.long if index % 5 else ()) for index, case in enumerate(SIZES)],
+    ids=str,
+)
 @given(data=st.data())
 @settings(max_examples=12, deadline=None)
 def test_asdu_round_trips_for_all_sizes(sizes: Sizes, data: st.DataObject) -> None:

@@ -101,6 +101,7 @@ async def probe(port: int, *arguments: str) -> tuple[int | None, str]:
     return process.returncode, output.decode()
 
 
+@pytest.mark.long
 def test_a_file_is_fetched(tmp_path: Path) -> None:
     """Use our own station, as no third-party one serves files. `FileReceiver` is tested against a trace."""
     data = bytes(range(256)) * 2
@@ -215,6 +216,7 @@ def test_probe_of_c104_over_tls_needs_a_client_certificate(tmp_path: Path) -> No
     asyncio.run(body())
 
 
+@pytest.mark.long
 @pytest.mark.interop
 def test_c104_is_interrogated_read_and_commanded() -> None:
     require("c104")

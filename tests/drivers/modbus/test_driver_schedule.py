@@ -78,6 +78,7 @@ def test_continuous_scan_runs_at_device_speed_without_starving_others() -> None:
     driven(ONE % ("", "continuous", TWO_CLASSES), script, plc=plc)
 
 
+@pytest.mark.long
 def test_continuous_scan_does_not_spin_while_device_is_offline() -> None:
     plc = Plc()
     plc.delay_s = 0.01  # otherwise no virtual time would pass between two scans

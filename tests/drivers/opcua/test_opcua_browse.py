@@ -59,6 +59,7 @@ def test_path_from_objects_folder_to_tag(site):
     assert [target.target_id.node_id for target in result.targets] == [point("press-1/temp/EURange")]
 
 
+@pytest.mark.long
 def test_every_reference_has_its_inverse(site):
     todo, seen = [NodeId(0, 84)], {}
     while todo:

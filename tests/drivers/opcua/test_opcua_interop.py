@@ -62,7 +62,14 @@ async def read_with_asyncua(url: str, files: dict[str, str], policy: str, mode: 
         return await client.get_node(NODE).read_value()
 
 
-@pytest.mark.parametrize("login", ["", "password", "certificate"])
+@pytest.mark.parametrize(
+    "login",
+    [
+        pytest.param("", marks=pytest.mark.long),
+        pytest.param("password", marks=pytest.mark.long),
+        "certificate",
+    ],
+)
 @pytest.mark.parametrize(
     ("policy", "mode"),
     [("", ""), *((policy, mode) for policy in POLICIES for mode in ("Sign", "SignAndEncrypt"))],

@@ -3,6 +3,8 @@
 import gc
 import tracemalloc
 
+import pytest
+
 from drivers.opcua.nodes.served_points import ExposedColumns, ServedPoints
 from drivers.opcua.quality import built_in_type
 from gateway.core.point import Layout, Point, ValueType
@@ -46,6 +48,7 @@ def size_of_server(device_layouts):
         tracemalloc.stop()
 
 
+@pytest.mark.long
 def test_additional_tag_costs_less_than_hundred_bytes():
     few, many = layouts(5_000), layouts(20_000)
     assert (size_of_server(many) - size_of_server(few)) / 15_000 < TAG_BYTES_MAX

@@ -83,7 +83,15 @@ async def work_with_asyncua(url: str, folder: Path, policy: str) -> tuple[Seen, 
         return seen, await setpoint.read_value(), product
 
 
-@pytest.mark.parametrize("policy", ["", "Basic256Sha256", "Aes128Sha256RsaOaep", "Aes256Sha256RsaPss"])
+@pytest.mark.parametrize(
+    "policy",
+    [
+        pytest.param("", marks=pytest.mark.long),
+        "Basic256Sha256",
+        pytest.param("Aes128Sha256RsaOaep", marks=pytest.mark.long),
+        pytest.param("Aes256Sha256RsaPss", marks=pytest.mark.long),
+    ],
+)
 def test_asyncua_reads_writes_subscribes_and_calls_over_each_policy(tmp_path, policy):
     require("asyncua")
 

@@ -188,7 +188,8 @@ def test_unencrypted_backup_contains_no_patient_data(box: Box, tmp_path: Path) -
     run("backup", file, "--encrypt", "--with-secrets", *directory_options(box), typed=f"{PASSPHRASE}\n")
     run("restore", file, *directory_options(other), "--force", typed=f"{PASSPHRASE}\n")
     names = {name for name in before if not name.endswith("epoch")}
-    assert {name: tree(other.state)[name] for name in names} == {name: before[name] for name in names}
+    restored = tree(other.state)
+    assert {name: restored[name] for name in names} == {name: before[name] for name in names}
 
 
 @pytest.mark.parametrize(

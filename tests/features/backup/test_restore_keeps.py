@@ -197,6 +197,7 @@ def test_a_rename_that_fails_is_rolled_back(
     assert spare.files() == before
 
 
+@pytest.mark.long
 def test_a_console_restore_that_would_not_start_changes_nothing(old: Machine, spare: Machine) -> None:
     old.write({"config/gateway.yaml": BROKER % "credential:broker", "state/credentials/broker": "secret"})
     before = spare.files()

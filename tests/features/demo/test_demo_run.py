@@ -52,6 +52,7 @@ def _make_directory(path: Path) -> str:
     return str(path)
 
 
+@pytest.mark.long
 @pytest.mark.interop
 def test_successful_run_exits_with_0_and_a_summary(tmp_path: Path) -> None:
     require("mosquitto")
@@ -88,6 +89,7 @@ def test_failure_is_reported_with_the_last_log_lines(mode: str, words: str, tmp_
     assert (tmp_path / "gateway-demo-test" / "gateway.log").exists()
 
 
+@pytest.mark.long
 def test_gateway_that_does_not_start_is_reported() -> None:
     console = Console(file=io.StringIO(), width=120)
     code = demo(

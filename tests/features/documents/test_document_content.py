@@ -93,6 +93,7 @@ def test_reader_of_a_document_sees_its_rejection_reasons(tmp_path: Path) -> None
     asyncio.run(work())
 
 
+@pytest.mark.long
 def test_field_readers_cached_for_searches_are_bounded(tmp_path: Path) -> None:
     async def work() -> None:
         async with documents(tmp_path, json=JsonDocuments()) as (service, requests):

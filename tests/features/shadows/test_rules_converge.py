@@ -95,7 +95,13 @@ def _set_like(value: Any) -> Any:
     return sorted({repr(element): element for element in value}.items()) if isinstance(value, list) else value
 
 
-@pytest.mark.parametrize("rule", get_args(BothChanged))
+@pytest.mark.parametrize(
+    "rule",
+    [
+        pytest.param(case, marks=pytest.mark.long if index % 3 else ())
+        for index, case in enumerate(get_args(BothChanged))
+    ],
+)
 @seeds(1, of=100)
 def test_all_sites_converge(seed: int, rule: BothChanged) -> None:
     for number in range(HISTORIES):

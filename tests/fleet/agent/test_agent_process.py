@@ -126,6 +126,7 @@ def test_agent_exits_for_a_new_release_once_probation_ends(
     asyncio.run(main())
 
 
+@pytest.mark.long
 def test_stick_import_survives_a_settings_change(
     tmp_path: Path, repository: SignedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -55,6 +55,7 @@ def test_encrypted_configuration_installs_only_on_its_own_gateway(site: Simulate
     assert site.install("configuration", "plant", "2", files, encrypt_for={"gw": key}).phase == "kept"
 
 
+@pytest.mark.long
 def test_manual_changes_are_backed_up_and_unmanaged_files_stay(site: SimulatedSite) -> None:
     site.write({"own.pem": "of the site", "credentials/own": "of the site"})
     first = site.files()["gateway.yaml"]
@@ -70,6 +71,7 @@ def test_manual_changes_are_backed_up_and_unmanaged_files_stay(site: SimulatedSi
     }
 
 
+@pytest.mark.long
 def test_manual_change_during_probation_ends_it_and_is_preserved(site: SimulatedSite) -> None:
     before, edited = site.files(), configuration(devices=MORE, scan={"slow": "9s"})
     site.time.after(20, lambda: (site.write({"gateway.yaml": edited}), site.gateway.reload()))
@@ -106,6 +108,7 @@ def test_tags_discovered_during_probation_do_not_end_it(site: SimulatedSite) -> 
     assert len(set(site.gateway.loaded)) == 3
 
 
+@pytest.mark.long
 def test_configuration_repairs_a_gateway_that_does_not_start(site: SimulatedSite) -> None:
     site.write({"gateway.yaml": "version: one"})
     site.boot()

@@ -29,6 +29,7 @@ def test_update_is_kept_after_ten_minutes_despite_a_clock_jump_and_no_agent(
     assert 600 <= site.time.now_s - began_s < 610
 
 
+@pytest.mark.long
 def test_update_counts_as_installed_only_once_it_is_running(site: SimulatedSite) -> None:
     site.install_package()
     site.gateway.ignores_commands = True
@@ -53,12 +54,14 @@ def test_failed_update_is_rolled_back_and_not_retried_automatically(site: Simula
     assert (site.request("install", update.rollout, by="ann").phase, site.gateway.reloads) == ("failed", 6)
 
 
+@pytest.mark.long
 def test_intentionally_removed_tags_do_not_fail_the_update(site: SimulatedSite) -> None:
     assert site.configure(devices={"press": device(speed=1)}).phase == "kept"
     renamed = site.configure(devices={"new": device(speed=NO_SUCH_REGISTER)})
     assert renamed.reason == "no tags are good, down from 1"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("what", ["is_broker_up", "are_devices_up"])
 def test_outage_that_also_affects_the_old_version_is_not_a_failure(site: SimulatedSite, what: str) -> None:
     before = site.files()
@@ -70,6 +73,7 @@ def test_outage_that_also_affects_the_old_version_is_not_a_failure(site: Simulat
     assert site.request("install", update.rollout).phase == "kept"
 
 
+@pytest.mark.long
 def test_what_was_already_down_is_not_required_after_the_update(site: SimulatedSite) -> None:
     site.gateway.is_broker_up = site.gateway.are_devices_up = False
     assert site.configure(devices=MORE).phase == "kept"

@@ -163,7 +163,10 @@ REJECTED_CASES: dict[str, tuple[Callable[[SimulatedSite], Update], str]] = {
 
 @pytest.mark.parametrize(
     "case",
-    [pytest.param(case, marks=[pytest.mark.long] * (count % 2)) for count, case in enumerate(REJECTED_CASES)],
+    [
+        pytest.param(case, marks=[pytest.mark.long] * (count % 4 > 0))
+        for count, case in enumerate(REJECTED_CASES)
+    ],
 )
 def test_bad_input_is_rejected_with_a_reason_and_changes_nothing(site: SimulatedSite, case: str) -> None:
     offer, message = REJECTED_CASES[case]
@@ -214,6 +217,7 @@ def test_older_rollout_is_rejected_unless_it_belongs_to_a_new_group(site: Simula
     assert (read_identity(site.locations).group, site.installed()) == ("offices", ["configuration office 1"])
 
 
+@pytest.mark.long
 def test_concurrent_update_is_rejected_and_its_request_waits(site: SimulatedSite) -> None:
     def second() -> None:
         site.offer("maps", "other", "1", MAPS, MINUTE)
@@ -233,6 +237,7 @@ def test_invalid_request_file_is_reported_and_removed(site: SimulatedSite, text:
     assert not site.locations.request.exists()
 
 
+@pytest.mark.long
 def test_only_root_can_skip_the_window_and_no_one_the_start_time(site: SimulatedSite) -> None:
     night = (Window(days=(2,), start_minute=120, end_minute=240),)
     update = site.install("maps", "acme", "1", MAPS, Policy(windows=night, watch_s=1))
@@ -252,6 +257,7 @@ def test_only_root_can_skip_the_window_and_no_one_the_start_time(site: Simulated
     assert site.request("install", early.rollout).phase == "kept"
 
 
+@pytest.mark.long
 def test_gateway_with_an_unset_clock_installs_an_update(site: SimulatedSite) -> None:
     site.time.set_ms = 0
     assert site.install("maps", "acme", "1", MAPS, Policy(not_before_ms=NOW_MS, watch_s=1)).phase == "kept"

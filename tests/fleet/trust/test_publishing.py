@@ -52,6 +52,7 @@ def test_keys_with_a_passphrase(engineer, monkeypatch):
     assert "Publication 2" in engineer.run("renew repo --passphrase-file phrase")
 
 
+@pytest.mark.long
 @pytest.mark.interop
 def test_openssl_reads_a_key_with_a_passphrase(tmp_path):
     public = keys.make_key(tmp_path, "anna", passphrase="secret")

@@ -29,7 +29,9 @@ def send(shares, size_bytes):
         size_bytes -= size
 
 
-@pytest.mark.parametrize("share", [0.5, 0.8, 0.99])
+@pytest.mark.parametrize(
+    "share", [pytest.param(0.5, marks=pytest.mark.long), 0.8, pytest.param(0.99, marks=pytest.mark.long)]
+)
 @pytest.mark.parametrize("sizes", [(100, 100), (100, 60_000), (60_000, 100)])
 def test_shares_are_kept_within_two_percent(share, sizes):
     first, other = Sender(sizes[0]), Sender(sizes[1])

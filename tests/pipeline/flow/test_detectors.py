@@ -40,6 +40,7 @@ def numenta_score(series):
     return anomaly_benchmark.score(series, alarms)
 
 
+@pytest.mark.long
 @needs_data
 @pytest.mark.parametrize("folder", ["real[!T]*", pytest.param("*", marks=pytest.mark.long)])
 def test_outlier_scores_above_fifty_in_the_numenta_benchmark(folder):

@@ -113,6 +113,7 @@ ROUNDS = 20
 PACKED = msgspec.structs.replace(SMALL, compression=Compression.ZSTD, segment_bytes=600)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("seed", "settings"),
     [

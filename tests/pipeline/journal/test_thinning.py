@@ -54,6 +54,7 @@ def run_timed(bench: Bench, count: int) -> None:
         bench.journal.commit()
 
 
+@pytest.mark.long
 @BOTH
 def test_outage_is_covered_evenly_and_each_gap_has_a_count(settings: object) -> None:
     bench, cursor = open_thin(FaultyFileSystem(), settings)

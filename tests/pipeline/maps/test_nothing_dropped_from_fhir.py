@@ -161,6 +161,7 @@ def test_no_value_of_the_fhir_corpora_is_dropped(name: str) -> None:
     assert check(name, fhir_documents(name), is_complete=True)["documents"] >= 10
 
 
+@pytest.mark.long
 @needs_corpora
 @pytest.mark.parametrize("name", ["bundle-to-adt", "bundle-to-orm", "observation-to-json"])
 def test_no_field_path_of_the_fhir_corpora_is_dropped(name: str) -> None:

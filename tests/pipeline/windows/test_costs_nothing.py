@@ -28,6 +28,7 @@ def loaded_modules(directory: Path, more: str) -> set[str]:
     return modules_loaded_by(COMPILE_SITE, directory)
 
 
+@pytest.mark.long
 def test_window_modules_are_loaded_only_if_used(tmp_path: Path) -> None:
     windows = [f"gateway.{package}.windows" for package in ("config", "pipeline", "pipeline.plan")]
     assert_not_loaded(windows, loaded_modules(tmp_path, ""))

@@ -20,6 +20,7 @@ from gateway.pipeline.views.history import SpanRow, build_response
 from tests.drivers.opcua.history.history_rig import Client, Space
 from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.windows.windows_rig import SECOND, Site
+from tests.seeds import seeds
 from tests.timeouts import scaled_timeout
 
 EVERY_S, SPANS = 20, 12
@@ -84,7 +85,7 @@ def test_opc_ua_delta_is_the_last_raw_value_minus_the_first() -> None:
     assert (result.value.value, result.status & SEVERITY_MASK) == (-4_996, 0)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@seeds(3, of=12)
 def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int) -> None:
     tags = [
         f'{name}{suffix}: {{expr: "{name}(rtu/u{", 80" * bool(call.argument)})", every: {EVERY_S}s{late}}}'

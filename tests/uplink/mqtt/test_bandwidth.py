@@ -57,8 +57,14 @@ async def offer(rig):
             id="2G to LTE and back",
         ),
         pytest.param(Broker, 1, (GPRS, EDGE, GPRS), id="2G to EDGE and back"),
-        pytest.param(BatchingBroker, 1, (GPRS, EDGE, UMTS, LTE, EDGE), id="acknowledged in groups"),
-        pytest.param(Broker, 0, (GPRS, UMTS, EDGE), id="QoS 0"),
+        pytest.param(
+            BatchingBroker,
+            1,
+            (GPRS, EDGE, UMTS, LTE, EDGE),
+            marks=pytest.mark.long,
+            id="acknowledged in groups",
+        ),
+        pytest.param(Broker, 0, (GPRS, UMTS, EDGE), marks=pytest.mark.long, id="QoS 0"),
     ],
 )
 def test_estimate_matches_the_throughput_ten_seconds_after_each_change(broker, qos, steps):
@@ -76,7 +82,10 @@ def test_estimate_matches_the_throughput_ten_seconds_after_each_change(broker, q
     run(main())
 
 
-@pytest.mark.parametrize("latency_s", [0.1, 0.3, 0.35, 0.45, 0.5, 0.6, 1.0])
+@pytest.mark.parametrize(
+    "latency_s",
+    [0.35, *(pytest.param(other, marks=pytest.mark.long) for other in (0.1, 0.3, 0.45, 0.5, 0.6, 1.0))],
+)
 def test_link_is_fully_used_after_its_speed_drops_and_latency_grows(latency_s):
     async def main():
         async with Rig(Broker(), bits_per_s=UMTS[0], latency_s=LTE[1]) as rig:

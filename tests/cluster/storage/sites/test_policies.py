@@ -49,6 +49,7 @@ def test_changes_wait_for_a_cheaper_link_as_long_as_the_rpo_allows() -> None:
     run(main())
 
 
+@pytest.mark.long
 def test_unread_copy_is_paused_until_it_is_read() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive"]}]
 
@@ -139,6 +140,7 @@ def test_tuner_measures_replication_delay(monkeypatch: pytest.MonkeyPatch) -> No
     run(main())
 
 
+@pytest.mark.long
 def test_learned_state_survives_an_agent_restart() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive", "auto_tune"]}]
 

@@ -30,6 +30,7 @@ SPOILED = 50_000
 CALLS_FOR_AN_OCTET_MAX = 4  # Python and C calls; measured: 0.2 to 2.6
 
 
+@pytest.mark.long
 def test_fifty_thousand_corrupted_fragments() -> None:
     dice = random.Random(1815)
     samples = [octets for _, octets in captured_fragments() if len(octets) < 500]

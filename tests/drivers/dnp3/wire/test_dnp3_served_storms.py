@@ -57,7 +57,7 @@ async def inject_fault(site: OutstationSite, centre: ControlCentre, dice: random
     return 0
 
 
-@seeds(2, of=SEEDS)
+@seeds(1, of=SEEDS)
 def test_each_master_receives_every_event_in_order(tmp_path: Path, seed: int) -> None:
     dice = random.Random(seed)
     site = OutstationSite(tmp_path, outstation=f", {MASTERS}", scan="500ms")

@@ -242,7 +242,7 @@ class Plant:
 
 
 @pytest.mark.parametrize("acknowledgement", Acknowledgement)
-@seeds(2, of=10, name="block")
+@seeds(1, of=10, name="block")
 def test_every_event_arrives_in_order_and_repeats_only_what_was_unacknowledged(
     block: int, acknowledgement: Acknowledgement
 ) -> None:

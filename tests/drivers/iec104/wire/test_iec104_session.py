@@ -355,6 +355,7 @@ def test_stopdt_waits_for_the_owner() -> None:
     assert sent_frames(session) == ["S, acknowledges 1", "STOPDT con"]
 
 
+@pytest.mark.long
 def test_a_peer_without_a_window_is_stopped_before_numbers_repeat() -> None:
     session = controlling(acknowledgement=BY_OWNER)
     for n in range(32_767):

@@ -131,6 +131,7 @@ def test_port_in_use_by_a_gateway_is_explained() -> None:
         assert "SIM-" in read.stdout
 
 
+@pytest.mark.long
 def test_timeouts_and_unexpected_responses_are_distinguished(address: str) -> None:
     del address
     exchange = Exchange(event=TimedOut(None, was_sent=True), sent=b"\1\2", received=b"\3\4", took_ns=10**9)

@@ -89,6 +89,7 @@ def test_mbpoll_reads_and_writes_a_file_of_templates_over_tcp(map_file: str) -> 
         assert re.search(r"\[0\]:", mbpoll("-a", "2", "-r", "0", "-t", "3", *tcp))
 
 
+@pytest.mark.long
 @pytest.mark.interop
 def test_mbpoll_on_a_pseudo_terminal_and_a_wrong_crc(map_file: str) -> None:
     require("mbpoll")
@@ -173,6 +174,7 @@ def test_pymodbus_reads_and_writes_on_every_transport(transport: str, map_file: 
         asyncio.run(talk(running.addresses[0]))
 
 
+@pytest.mark.long
 def test_every_link_of_a_configuration_is_served(tmp_path: Path) -> None:
     links = (
         "a: {driver: modbus, host: 10.9.9.9}, "

@@ -92,7 +92,9 @@ def test_fault_causes_no_wrong_values_and_driver_recovers(transport: str, rule: 
     assert wrong(rig) == []
 
 
-@pytest.mark.parametrize("transport", TRANSPORTS)
+@pytest.mark.parametrize(
+    "transport", [pytest.param(case, marks=pytest.mark.long if case != "tcp" else ()) for case in TRANSPORTS]
+)
 def test_mixed_faults_cause_no_wrong_values(transport: str) -> None:
     plc = plc_with_unique_values(transport)
 

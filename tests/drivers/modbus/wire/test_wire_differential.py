@@ -268,6 +268,7 @@ def compare(server: Callable[[], object], reasons: dict[str, Reason], *, damages
 FUNCTIONS = (1, 2, 3, 4, 5, 6, 15, 16, 22, 23, 9, 65, 100)  # 9 is reserved, 65 and 100 are user defined
 
 
+@pytest.mark.long
 def test_responses_match_libmodbus_or_a_clause_explains_why() -> None:
     """Only well-formed requests are sent: libmodbus derives a request's length from its function, not from
     MBAP.

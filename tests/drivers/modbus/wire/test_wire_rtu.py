@@ -155,6 +155,7 @@ def test_device_identification_ends_after_its_last_object() -> None:
         assert decode_chunks(chunks, FrameKinds.RESPONSES)[0] == [(SLAVE, response)] * 2
 
 
+@pytest.mark.long
 def test_work_on_noise_is_linear_in_its_length(monkeypatch: pytest.MonkeyPatch) -> None:
     work = [0]
 

@@ -116,6 +116,7 @@ def test_history_read_is_retried_if_continuation_points_run_out(cut, monkeypatch
     cut(Random(2), ("a", "b", "c", "d", "e"), ", sampling: 0s", points_max=2)
 
 
+@pytest.mark.long
 def test_temporarily_empty_history_is_read_again(cut):
     cut(Random(3), ("a",), ", sampling: 0s", lag_ms=4000, status_of_nothing=StatusCode.BadNoData)
 

@@ -76,6 +76,7 @@ def kill_repeatedly(folder, monkeypatch, dice, *, names=("a", "b"), kills=5, **c
         assert miscounted == {}
 
 
+@pytest.mark.long
 @seeds(1, of=4)
 def test_each_value_arrives_once_despite_repeated_kills(tmp_path, monkeypatch, seed):
     kill_repeatedly(tmp_path, monkeypatch, Random(seed), page_ms=400)

@@ -73,6 +73,7 @@ def test_the_password_is_read_again_for_each_connection(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("token_s", "lasts_s"),
     [(4.0, 6.0), pytest.param(4.0, 60.0, marks=(pytest.mark.long, pytest.mark.timeout(200)))],

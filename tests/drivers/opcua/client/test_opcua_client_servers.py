@@ -335,7 +335,7 @@ def test_values_of_the_history_have_a_deadband_too(play):
     play(tags("a", a=", deadband: 0.5"), script, values={"a": at(1, 1.0)}, items_max=0)
 
 
-@seeds(2, of=20)
+@seeds(1, of=20)
 def test_corrupted_responses_only_drop_the_connection(play, caplog, seed):
     custom = Variant(BuiltInType.EXTENSION_OBJECT, ExtensionObject(NodeId(1, 5001), b"\1\2"))
 

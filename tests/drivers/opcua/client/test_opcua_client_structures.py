@@ -29,6 +29,7 @@ PUMP = {
 }
 
 
+@pytest.mark.long
 def test_read_value_can_be_modified_and_written_back(tmp_path):
     async def scenario() -> None:
         async with machine() as server, reading(tmp_path, server.url, TAGS) as client:

@@ -26,7 +26,7 @@ from tests.pipeline.journal.columnar.compacting import (
 )
 from tests.pipeline.journal.support import JOURNAL_DIR
 
-SEEDS = [*range(5), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(5, 60))]
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 60))]
 
 
 @pytest.fixture(autouse=True)

@@ -20,6 +20,7 @@ SEEDS = 3
 SEEDS_OF_MUTANTS = 40
 
 
+@pytest.mark.long
 def test_all_or_none_holds_under_faults() -> None:
     assert sum(map(simulate, range(SEEDS))) > 50 * SEEDS
 
