@@ -7,6 +7,7 @@ import sys
 from typing import Final
 
 _PIXEL_LIBRARIES: Final = ("numpy", "gdcm", "pylibjpeg", "openjpeg", "libjpeg", "jpeg_ls", "PIL")
+_DOWNLOAD_LIBRARIES: Final = ("requests", "tqdm")  # pydicom uses them only to fetch its sample files
 
 
 def import_pydicom() -> None:
@@ -16,7 +17,9 @@ def import_pydicom() -> None:
     """
     modules: dict[str, object] = vars(sys)["modules"]
     # None makes an import raise ImportError
-    hidden = [name for name in _PIXEL_LIBRARIES if modules.setdefault(name, None) is None]
+    hidden = [
+        name for name in (*_PIXEL_LIBRARIES, *_DOWNLOAD_LIBRARIES) if modules.setdefault(name, None) is None
+    ]
     try:
         importlib.import_module("pydicom")
     finally:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
@@ -81,7 +81,11 @@ class EditedDelivery:
         if result is None:
             return outgoing
         return msgspec.structs.replace(
-            outgoing, document=result[0], chunks=result[1].chunks, file=None, original_digest=document.digest
+            outgoing,
+            document=result[0],
+            chunks=partial(_reporting, result[1], outgoing.on_progress),
+            file=None,
+            original_digest=document.digest,
         )
 
     def close(self) -> None:
@@ -114,6 +118,12 @@ class EditedDelivery:
             except WouldBlockError:
                 pass
         return await self._thread.run(partial(apply, may_block=True))
+
+
+def _reporting(content: Content, on_progress: Callable[[], None]) -> Iterator[bytes]:
+    for chunk in content.chunks():
+        yield chunk
+        on_progress()
 
 
 def _describe(content: Content, original: Document) -> Document:

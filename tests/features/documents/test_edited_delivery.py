@@ -286,7 +286,7 @@ def test_replay_refuses_documents_whose_edit_is_unknown(tmp_path):
 
 def test_reading_a_document_counts_as_activity_of_its_destination(tmp_path):
     async def scenario(site):
-        await site.accept(ADT + b"NTE|1||" + b"x" * 1_100_000 + b"\r")
+        await site.accept(ADT)
         await site.sent()
         (destination,) = (part for part in site.documents.components() if part.id == "destination/lab")
         assert destination.activity > 0

@@ -286,5 +286,5 @@ def test_a_missing_character_set_can_be_declared():
     ],
 )
 def test_large_libraries_are_not_loaded(code, unwanted):
-    check = f"{code}; import sys; assert not {{'numpy', {unwanted!r}}} & sys.modules.keys()"
+    check = f"{code}; import sys; assert not {{'numpy', 'requests', {unwanted!r}}} & sys.modules.keys()"
     subprocess.run([sys.executable, "-c", check], check=True)
