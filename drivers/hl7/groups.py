@@ -14,6 +14,14 @@ from drivers.hl7.wire.message import Message
 PATIENT: Final = "PID"
 # either starts an order; an ORC and the OBR that follows it belong to the same one
 _ORDER: Final = ("ORC", "OBR")
+_REQUEST_FIRST: Final = frozenset({"OUL^R22", "OUL^R23", "OUL^R24"})  # here, the ORC follows its OBR
+# In these messages, the orders follow their specimen, or their specimen and container.
+_ABOVE_ORDERS: Final = {
+    "OML^O33": ("SPM",),
+    "OML^O35": ("SPM", "SAC"),
+    "OUL^R22": ("SPM",),
+    "OUL^R23": ("SPM", "SAC"),
+}
 _ATTACHED: Final = frozenset({"NTE", "PRT", "ROL", "CTD"})  # these annotate the preceding segment
 _CONTINUED: Final = frozenset({"PD1", "PV2"})  # these may come between a segment and its annotations
 _CACHE_SIZE_MAX: Final = 10_000  # cached lookups; a message may have 100,000 segments
@@ -30,18 +38,27 @@ class SegmentGroups:
         self._patients: Final[list[int]] = []
         self._orders: Final[list[int]] = []  # start position of each order
         self._annotated: list[int] | None = None  # positions of the segments that can have annotations
-        has_request = True  # the current order already has its OBR
+        message_type = _message_type(message)
+        opening, joining = reversed(_ORDER) if message_type in _REQUEST_FIRST else _ORDER
+        is_complete = True  # the current order already has its second segment
         for position, segment in enumerate(message.segments):
             name = segment[0]
             self._positions.setdefault(name, []).append(position)
             if name == PATIENT:
                 self._patients.append(position)
-                has_request = True
-            elif name == "ORC" or (name == "OBR" and has_request):
+                is_complete = True
+            elif name == opening or (name == joining and is_complete):
                 self._orders.append(position)
-                has_request = name == "OBR"
-            elif name == "OBR":
-                has_request = True
+                is_complete = name == joining
+            elif name == joining:
+                is_complete = True
+        # start positions of the groups within a patient, outermost first
+        self._levels: Final = [*self._levels_above_orders(message_type), self._orders]
+
+    def _levels_above_orders(self, message_type: str) -> list[list[int]]:
+        """Return the positions of specimens and containers, unless the sender put them after the orders."""
+        levels = [self._positions.get(name, []) for name in _ABOVE_ORDERS.get(message_type, ())]
+        return [level for level in levels if level and level[:1] < self._orders[:1]]
 
     def number(self, position: int) -> int:
         """Return a segment's number among the segments with the same name, starting at 1."""
@@ -94,12 +111,17 @@ class SegmentGroups:
             start, stop = patient, _next(self._patients, at, count)
         if at == patient:
             return [(start, stop), header]
-        # the patient's segments before the first order
-        patient_span = (start, _next(self._orders, start, stop))
-        order = _last(self._orders, at)
-        if order is None or order < start:
-            return [patient_span, header]
-        return [(order, _next(self._orders, at, stop)), patient_span, header]
+        spans = [header]
+        for level in self._levels:
+            # the enclosing group's own segments come before its first inner group
+            spans.append((start, _next(level, start, stop)))
+            inner = _last(level, at)
+            if inner is None or inner < start:
+                return spans[::-1]
+            start, stop = inner, _next(level, at, stop)
+            if at == inner:
+                break
+        return [(start, stop), *spans[::-1]]
 
     def _end_of_attached(self, at: int) -> int:
         segments = self.message.segments
@@ -109,6 +131,12 @@ class SegmentGroups:
                 position for position, segment in enumerate(segments) if segment[0] not in skipped
             ]
         return _next(self._annotated, at, len(segments))
+
+
+def _message_type(message: Message) -> str:
+    """Return the message code and trigger event, such as `OML^O33`."""
+    field = "".join(message.first("MSH")[9:10])
+    return "^".join(field.split(message.delimiters.component)[:2])
 
 
 def _last(positions: Sequence[int], at: int) -> int | None:

@@ -80,7 +80,7 @@ transport:
   probe, simulated monitor and receiver: {status: done, proof: [tests/drivers/hl7/tools/test_hl7_tools.py]}
   edits change only the named fields of vendor messages, and an edited control id is acknowledged: {status: done, proof: [tests/drivers/hl7/test_hl7_editing.py, tests/drivers/hl7/test_hl7_editing_vendors.py, tests/system/test_hl7_edit_acknowledged.py]}
   an edit relates segments by the message structure, or fails: {status: done, proof: [tests/drivers/hl7/test_hl7_editing_groups.py]}
-  maps relate segments in messages with the specimen first, or OBR before ORC: {status: todo, why: "maps assume the order ORC, OBR, SPM"}
+  maps relate segments in messages with the specimen first, or OBR before ORC: {status: done, proof: [tests/drivers/hl7/test_hl7_groups.py]}
   an edit adds or reorders segments, or changes the delimiters: {status: todo, why: "only a map can do that"}
   mutual TLS: {status: done, proof: [tests/drivers/hl7/test_hl7_tls.py]}
   no patient data in logs, status, metrics or lists, regardless of what messages and responses contain: {status: done, proof: [tests/system/test_privacy.py]}

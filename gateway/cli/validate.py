@@ -131,8 +131,9 @@ def _read(path: Path) -> bytes:
 
 def _lines(name: str, verdict: Verdict) -> Iterator[str]:
     findings = verdict.findings
-    for finding in findings[:FINDINGS_SHOWN]:
-        yield f"{name}:{_format_finding(finding)}"
+    errors_first = sorted(range(len(findings)), key=lambda index: findings[index].is_warning)
+    for index in sorted(errors_first[:FINDINGS_SHOWN]):
+        yield f"{name}:{_format_finding(findings[index])}"
     if len(findings) > FINDINGS_SHOWN:
         yield f"{name}: and {len(findings) - FINDINGS_SHOWN} more"
     errors = sum(not finding.is_warning for finding in findings)

@@ -99,3 +99,20 @@ def test_a_message_is_written_from_nested_objects() -> None:
 def test_invalid_template_is_rejected_early(template: object, said: str) -> None:
     with pytest.raises(ValueError, match=said):
         KIND.write_body(template)
+
+
+@pytest.mark.parametrize(
+    ("message_type", "segments", "path", "expected"),
+    [
+        ("OML^O33", "SPM|a ORC| OBR| ORC| OBR| SPM|b ORC| OBR|", "SPM-1", ["a", "a", "b"]),
+        ("OML^O33", "ORC| OBR| SPM|a ORC| OBR| SPM|b", "SPM-1", ["a", "b"]),  # sent like an OML^O21
+        ("OML^O35", "SPM| SAC|a ORC| OBR| SAC|b ORC| OBR|", "SAC-1", ["a", "b"]),
+        ("OUL^R22", "SPM| OBR| ORC|a OBX| OBR| ORC|b", "ORC-1", ["a", "b"]),
+        ("OUL^R22", "SPM|a OBR| OBX| SPM|b OBX|x OBR|", "OBX-1", ["x"]),
+    ],
+)
+def test_orders_follow_the_structure_of_the_message(message_type, segments, path, expected) -> None:
+    data = "\r".join([rf"MSH|^~\&|||||||{message_type}|1|P|2.5.1", "PID|", *segments.split()]).encode()
+    (root,) = KIND.parse_nodes(data, "")
+    found = [node for request in KIND.nodes("OBR[*]")(root) for node in KIND.nodes(path)(request)]
+    assert [KIND.value(node) for node in found] == expected
