@@ -393,3 +393,12 @@ def test_a_rule_that_cannot_be_decided_is_not_checked() -> None:
     (unchecked,) = [finding for finding in findings if finding.not_checked]
     assert (unchecked.place, unchecked.found) == ("Patient.name[0].period", "rule per-1")
     assert unchecked.expected.startswith("it cannot be evaluated: the precision or units")
+
+
+def test_warnings_do_not_hide_an_error(tmp_path: Path) -> None:
+    unknown = [{"url": f"http://example.org/{number}", "valueString": "x"} for number in range(300)]
+    file = tmp_path / "patient.json"
+    file.write_text(json.dumps({"resourceType": "Patient", "extension": unknown, "gender": "x"}, indent=1))
+    result = CliRunner().invoke(validate_command, ["fhir", str(file)])
+    assert "Patient.gender: found 'x'" in result.output
+    assert " more\n" in result.output
