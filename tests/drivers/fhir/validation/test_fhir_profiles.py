@@ -399,6 +399,6 @@ def test_warnings_do_not_hide_an_error(tmp_path: Path) -> None:
     unknown = [{"url": f"http://example.org/{number}", "valueString": "x"} for number in range(300)]
     file = tmp_path / "patient.json"
     file.write_text(json.dumps({"resourceType": "Patient", "extension": unknown, "gender": "x"}, indent=1))
-    result = CliRunner().invoke(validate_command, ["fhir", str(file)])
+    result = CliRunner().invoke(validate_command(), ["fhir", str(file)])
     assert "Patient.gender: found 'x'" in result.output
     assert " more\n" in result.output
