@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ipaddress
 import logging
 import socket
 import ssl
 import subprocess
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
@@ -17,98 +15,14 @@ import pytest
 
 from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium, RejectionReason
-from gateway.aio.loop import loop_factory
-from gateway.aio.pump import Owner
+from gateway.aio.listener import EvictionPolicy, Limits, Listener, Medium, RejectionReason
 from gateway.aio.tls import TlsFileError, TlsFiles, client_context, server_context
-from gateway.core.clock import Clock
 from gateway.core.errors import InvariantError
+from tests.aio.listener_rig import LOOPS, ConnectionRig, Factory, files, run_listener
 from tests.aio.memory import until
-from tests.aio.scripted_session import RecordingOwner as Told
-from tests.aio.scripted_session import ScriptedSession
 from tests.certificates import Authority
 from tests.manual_clock import ManualClock
 from tests.peers import require
-from tests.timeouts import scaled_timeout
-
-LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
-Factory = Callable[[], asyncio.AbstractEventLoop]
-
-
-class EchoSession(ScriptedSession):
-    """A session that echoes all data."""
-
-    def receive(self, data: bytes, now_ns: int, source: Any = None) -> list[Any]:
-        events = super().receive(data, now_ns, source)
-        self.out.append(data)
-        return events
-
-
-class ConnectionRig:
-    """Creates an owner for each accepted connection, and keeps track of the test's clients."""
-
-    def __init__(self) -> None:
-        self.owners: list[Told] = []
-        self.connections: list[Connection] = []
-        self.refuse = ""
-        self._callers: list[asyncio.StreamWriter] = []
-
-    async def connect(
-        self, listener: Listener, **options: Any
-    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Connect a client. It is closed at the end if the script has not closed it."""
-        assert listener.bound is not None
-        host, port = listener.bound
-        reader, writer = await asyncio.open_connection("127.0.0.1" if host == "::" else host, port, **options)
-        self._callers.append(writer)
-        return reader, writer
-
-    async def close_clients(self) -> None:
-        for writer in self._callers:
-            writer.close()
-            with contextlib.suppress(OSError, ssl.SSLError):
-                await writer.wait_closed()
-
-    def accept(self, connection: Connection) -> Owner | str:
-        self.connections.append(connection)
-        if self.refuse:
-            return self.refuse
-        self.owners.append(Told(EchoSession()))
-        return self.owners[-1]
-
-
-def run_listener(
-    script: Callable[[Listener, ConnectionRig], Awaitable[None]],
-    *,
-    factory: Factory = asyncio.new_event_loop,
-    host: str = "127.0.0.1",
-    over: Medium = Medium.TCP,
-    tls: ssl.SSLContext | None = None,
-    limits: Limits | None = None,
-    clock: Clock | None = None,
-) -> tuple[Listener, ConnectionRig]:
-    """Run a script against a listener."""
-    hall, clock = ConnectionRig(), clock or SystemClock()
-
-    async def main() -> Listener:
-        listener = Listener(
-            "scada", host, 0, accept=hall.accept, clock=clock, over=over, tls=tls, limits=limits
-        )
-        task = asyncio.get_running_loop().create_task(listener.serve())
-        await until(lambda: listener.bound is not None)
-        try:
-            async with asyncio.timeout(scaled_timeout(10)):
-                await script(listener, hall)
-        finally:
-            await hall.close_clients()
-            task.cancel()
-            await asyncio.wait([task])
-        assert task.cancelled()
-        assert not listener.connections
-        return listener
-
-    with asyncio.Runner(loop_factory=factory) as runner:
-        return runner.run(main()), hall
 
 
 async def is_closed(reader: asyncio.StreamReader) -> bool:
@@ -192,16 +106,13 @@ def test_excess_connections_are_rejected_and_logged_once(
 
 def test_drop_idle_policy_evicts_the_longest_idle_connection() -> None:
     async def script(listener: Listener, hall: ConnectionRig) -> None:
-        lines = []
-        for number in range(2):
-            lines.append(await hall.connect(listener))
-            await until(lambda number=number: len(listener.connections) == number + 1)
-        await asyncio.sleep(0.002)
-        lines[0][1].write(b"x")
-        assert await lines[0][0].read(1) == b"x"
+        lines = [await hall.connect(listener) for _ in range(2)]
+        for reader, writer in (*lines, lines[0]):  # the newer connection ends up idle longest
+            writer.write(b"x")
+            assert await reader.read(1) == b"x"
         lines.append(await hall.connect(listener))
+        lines[2][1].write(b"y")  # only a valid request evicts an established connection
         assert await is_closed(lines[1][0])
-        lines[2][1].write(b"y")
         assert await lines[2][0].read(1) == b"y"
 
     _listener, hall = run_listener(script, limits=Limits(connections_max=2, full=EvictionPolicy.DROP_IDLE))
@@ -325,11 +236,6 @@ def test_each_udp_sender_has_its_own_session_until_it_is_idle(
 
 
 # TLS
-
-
-def files(authority: Authority, name: str) -> TlsFiles:
-    cert, key = authority.issue(name)
-    return TlsFiles(ca=authority.file, cert=cert, key_file=key)
 
 
 @LOOPS

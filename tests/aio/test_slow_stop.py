@@ -11,7 +11,7 @@ from gateway.aio.supervisor import Supervisor
 from gateway.core.errors import InvariantError
 from gateway.features.documents import endpoints, service
 from tests.aio.memory import until
-from tests.features.documents import test_edited_delivery as documents
+from tests.features.documents import folder_rig
 from tests.pipeline.status.status_rig import Plant, uplink
 from tests.virtual_time import run
 
@@ -82,13 +82,13 @@ def test_reload_replaces_a_document_source_that_is_slow_to_stop(tmp_path, monkey
             await until(lambda: events)
             site.folder = tmp_path / "moved"
             site.folder.mkdir()
-            await site.reload(documents.route())
-            await site.accept(documents.ADT)
-            assert await site.sent() == [documents.ADT]
+            await site.reload(folder_rig.route())
+            await site.accept(folder_rig.ADT)
+            assert await site.sent() == [folder_rig.ADT]
             assert events == ["old starts"]
         finally:
             old.may_end.set()
         await until(lambda: "new ends" in events)
         assert events == ["old starts", "old ends", "old closed", "new starts", "new ends"]
 
-    documents.run(tmp_path, [documents.route()], scenario)
+    folder_rig.run(tmp_path, [folder_rig.route()], scenario)
