@@ -103,10 +103,11 @@ class WebConnection(asyncio.Protocol):
         self._is_aborted = True
         self._server.remove_connection(self)
         if self._transport is not None:
-            self._transport.abort()
-        else:
-            with contextlib.suppress(OSError):  # it is already closed
-                self._socket.shutdown(socket.SHUT_RDWR)
+            with contextlib.suppress(AttributeError):  # asyncio's TLS transport after a second `close`
+                self._transport.abort()
+                return
+        with contextlib.suppress(OSError):  # it is already closed
+            self._socket.shutdown(socket.SHUT_RDWR)
 
     def finish_closing(self) -> None:
         """If the connection is closing and has sent its data, stop waiting for the peer's TLS shutdown."""

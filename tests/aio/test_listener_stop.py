@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import ssl
 
 import pytest
 
@@ -13,9 +14,9 @@ from gateway.aio.listener import Medium
 from gateway.aio.tls import client_context, server_context
 from gateway.api import web_server
 from gateway.core.admission import Phase
+from tests.aio.listener_rig import LOOPS, files, run_listener
 from tests.aio.memory import until
 from tests.aio.scripted_session import RecordingOwner
-from tests.aio.test_listener import LOOPS, files, run_listener
 from tests.api import web_rig
 from tests.certificates import Authority
 
@@ -44,7 +45,13 @@ def read_all(client):
 def stop_listener():
     (task,) = [task for task in asyncio.all_tasks() if task.get_coro().__qualname__ == "Listener.serve"]
     task.cancel()
-    return asyncio.wait_for(asyncio.wait([task]), STOP_S)
+
+    async def stopped():
+        await asyncio.wait([task], timeout=STOP_S)
+        assert task.done(), "the listener did not stop"
+        assert task.cancelled(), task.exception()
+
+    return stopped()
 
 
 def with_client(tls, factory, scenario):
@@ -72,6 +79,21 @@ def test_silent_clients_do_not_delay_the_stop(tls, factory, monkeypatch, is_clos
             assert read_all(client) == b"ack bye"
             with contextlib.suppress(ConnectionError):
                 assert await asyncio.to_thread(in_handshake.recv, 1) == b""
+
+    with_client(tls, factory, scenario)
+
+
+@LOOPS
+def test_stop_right_after_the_close_notify_of_a_client(tls, factory):
+    async def scenario(_listener, connection, _session, client):
+        transport = connection._pump._transport
+        client.setblocking(False)
+        with contextlib.suppress(ssl.SSLWantReadError):
+            client.unwrap()
+        while not transport.is_closing():  # noqa: ASYNC110 - the state lasts for one iteration of the loop
+            await asyncio.sleep(0)
+        await connection.stop()
+        assert connection._pump.lost.done()
 
     with_client(tls, factory, scenario)
 
@@ -130,5 +152,22 @@ def test_idle_client_does_not_delay_the_stop_of_a_web_server(tls, loop):
                 stack.enter_context(client).sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
                 head = await asyncio.to_thread(client.recv, 1000)
             assert (head + read_all(client)).endswith(b"open")
+
+    web_rig.run(scenario, loop)
+
+
+@web_rig.LOOPS
+def test_web_connection_can_be_aborted_after_it_was_closed_twice(tls, loop):
+    async def scenario():
+        async with web_rig.serving(4, tls[0]) as site:
+            with await asyncio.to_thread(connect, ("127.0.0.1", site.port), tls[1]) as client:
+                client.sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+                await asyncio.to_thread(client.recv, 1000)
+                (connection,) = site.server.table
+                (protocol,) = site.server.uvicorn.server_state.connections
+                protocol.timeout_keep_alive_handler()
+                protocol.shutdown()
+                connection.abort()
+                await until(lambda: not site.server.uvicorn.server_state.connections)
 
     web_rig.run(scenario, loop)
