@@ -10,6 +10,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Model
 from gateway.config.scalars import format_choices, format_value
+from gateway.config.secret_marks import NotSecret
 from gateway.config.values import fault
 from gateway.core.errors import Problem
 
@@ -41,7 +42,7 @@ class Lookup(Model):
     """A table that translates the values of a field. The short form is just its file."""
 
     table: str = Field(min_length=1, description="A CSV file with a header row, relative to the main file.")
-    key: str | None = Field(
+    key: Annotated[str | None, NotSecret("the title of a column")] = Field(
         None, min_length=1, description="Title of the column with the old values. Default: the first column."
     )
     value: str | None = Field(

@@ -1,4 +1,4 @@
 """Applies the `edit` steps of a route to a document, through the `Draft` of the document's type.
 
-Start reading at `steps.compile_edit`.
+Start with `steps.compile_edit`.
 """
