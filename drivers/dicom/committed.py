@@ -1,7 +1,8 @@
 """Records which version of an object each modality sent last and each archive has committed to.
 
 A version is the SHA-256 of the object as it was received. The UID alone is not enough: a modality may send a
-corrected object under the same UID, and that one may never reach an archive.
+corrected object under the same UID, and that one may never reach an archive. When an object is queued for an
+archive again, only a commitment to that transfer or a later one counts.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import hashlib
 import sqlite3
 import threading
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import Final
@@ -28,6 +29,8 @@ CREATE TABLE IF NOT EXISTS commitments (
     instance TEXT, archive TEXT, class TEXT, digest TEXT, at REAL, PRIMARY KEY (instance, archive));
 CREATE TABLE IF NOT EXISTS received (
     instance TEXT, sender TEXT, digest TEXT, at REAL, PRIMARY KEY (instance, sender));
+CREATE TABLE IF NOT EXISTS required (instance TEXT PRIMARY KEY, epoch INTEGER, number INTEGER, at REAL);
+CREATE INDEX IF NOT EXISTS required_at ON required (at);
 CREATE INDEX IF NOT EXISTS objects_at ON objects (at);
 CREATE INDEX IF NOT EXISTS commitments_at ON commitments (at);
 CREATE INDEX IF NOT EXISTS received_at ON received (at);
@@ -44,10 +47,18 @@ class CommittedObjects:
     def __init__(self, folder: Path) -> None:
         self._database: Final = open_database(folder / _FILE, _TABLES)
 
-    def add(self, instance: str, *, sop_class: str, digest: str, archive: str) -> None:
-        """Record an archive's commitment, which replaces its earlier one, and delete expired records."""
+    def add(self, instance: str, *, sop_class: str, digest: str, archive: str, document_id: str) -> None:
+        """Record an archive's commitment, which replaces its earlier one, and delete expired records.
+
+        `document_id` is the `OutgoingDocument.id`. A commitment that `require` has ruled out is ignored.
+        """
         now_s = time.time()
         with transaction(self._database) as database:
+            after = database.execute(
+                "SELECT epoch, number FROM required WHERE instance = ?", (instance,)
+            ).fetchone()
+            if after is not None and tuple(map(int, document_id.split("-")[:2])) <= after:
+                return
             database.execute("INSERT OR REPLACE INTO objects VALUES (?, ?)", (instance, now_s))
             database.execute(
                 "INSERT OR REPLACE INTO commitments VALUES (?, ?, ?, ?, ?)",
@@ -55,6 +66,15 @@ class CommittedObjects:
             )
             database.execute("DELETE FROM objects WHERE at < ?", (now_s - KEEP_S,))
             database.execute("DELETE FROM commitments WHERE at < ?", (now_s - KEEP_S,))
+
+    def require(self, instance: str, *, after: tuple[int, int]) -> None:
+        """Delete the commitments to an object, and ignore future ones for documents up to a position."""
+        now_s = time.time()
+        with transaction(self._database) as database:
+            database.execute("DELETE FROM objects WHERE instance = ?", (instance,))
+            database.execute("DELETE FROM commitments WHERE instance = ?", (instance,))
+            database.execute("INSERT OR REPLACE INTO required VALUES (?, ?, ?, ?)", (instance, *after, now_s))
+            database.execute("DELETE FROM required WHERE at < ?", (now_s - KEEP_S,))
 
     def add_received(self, instance: str, *, digest: str, sender: str) -> None:
         """Record the version that an AE title has sent. Without a title, it may be from any modality."""
@@ -111,17 +131,22 @@ def record_received(
         digest = hashlib.sha256()
         for chunk in chunks:
             digest.update(chunk)
+    update(folder, lambda objects: objects.add_received(instance, digest=digest.hexdigest(), sender=sender))
 
-        def write() -> None:
-            with closing(CommittedObjects(folder)) as objects:
-                objects.add_received(instance, digest=digest.hexdigest(), sender=sender)
 
-        with _RECORDING:
-            try:
-                write()
-            except sqlite3.DatabaseError as error:
-                if error.sqlite_errorcode & 0xFF not in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}:
-                    raise
-                for suffix in ("-wal", "-shm", ""):  # modalities then get failures, and keep their objects
-                    (folder / f"{_FILE}{suffix}").unlink(missing_ok=True)
-                write()
+def update(folder: Path, change: Callable[[CommittedObjects], None]) -> None:
+    """Apply a change to the database, replacing it if it is corrupt. Blocks, and raises `StorageError`."""
+
+    def write() -> None:
+        with closing(CommittedObjects(folder)) as objects:
+            change(objects)
+
+    with storage_errors(folder / _FILE), _RECORDING:
+        try:
+            write()
+        except sqlite3.DatabaseError as error:
+            if error.sqlite_errorcode & 0xFF not in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}:
+                raise
+            for suffix in ("-wal", "-shm", ""):  # modalities then get failures, and keep their objects
+                (folder / f"{_FILE}{suffix}").unlink(missing_ok=True)
+            write()

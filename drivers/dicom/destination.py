@@ -8,7 +8,7 @@ import logging
 import sqlite3
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -16,7 +16,7 @@ from typing import Final
 
 from drivers.dicom.child.channel import Message
 from drivers.dicom.commitments import AwaitedCommitments
-from drivers.dicom.committed import CommittedObjects
+from drivers.dicom.committed import CommittedObjects, update
 from drivers.dicom.config import DicomDestination as DicomDestinationModel
 from drivers.dicom.out_of_resources import Action, OutOfResources
 from drivers.dicom.process import (
@@ -88,6 +88,15 @@ class DicomDestination:
                 if path.stat().st_ctime < _STARTED_S:  # left behind by a killed gateway process
                     path.unlink()
 
+    @property
+    def reports_commitments(self) -> bool:
+        """Whether modalities are answered from this archive's commitments."""
+        return self._model.commit and not self._model.deidentify and not self._model.procedure_steps
+
+    def require_commitment(self, fields: Mapping[str, str], *, after: tuple[int, int]) -> None:
+        """Invalidate earlier commitments to an object. See `CommittingDestination.require_commitment`."""
+        update(self._folder, lambda objects: objects.require(fields["SOPInstanceUID"], after=after))
+
     async def send(self, document: OutgoingDocument) -> str | None:
         """Send an object to the archive. See `DocumentDestination.send`."""
         instance, series = await self._thread.run(lambda: read_identity(document))
@@ -137,9 +146,8 @@ class DicomDestination:
                 self._commitments.cancel(transaction)
         if self._commitments is not None and "asked" in response:
             self._record_success(document)
-            record_committed = partial(
-                self._record_committed, response, document.original_digest or document.document.digest
-            )
+            digest = document.original_digest or document.document.digest
+            record_committed = partial(self._record_committed, response, digest, document.id)
             raise ConfirmationFollows(
                 self._commitments.wait_for_report(transaction, document.id, record_committed)
             )
@@ -203,15 +211,15 @@ class DicomDestination:
         if self._process is not None:
             self._process.stop("the gateway is closing the connection")
 
-    async def _record_committed(self, response: Message, digest: str) -> None:
+    async def _record_committed(self, response: Message, digest: str, document_id: str) -> None:
         """Record a commitment for modalities to query.
 
         De-identified copies are different objects and are not recorded.
         """
         if not self._model.deidentify:
-            await self._thread.run(lambda: self._write_committed(response, digest))
+            await self._thread.run(lambda: self._write_committed(response, digest, document_id))
 
-    def _write_committed(self, response: Message, digest: str) -> None:
+    def _write_committed(self, response: Message, digest: str, document_id: str) -> None:
         """Write a commitment to the database.
 
         On failure, modalities get no confirmation and keep their objects.
@@ -220,7 +228,11 @@ class DicomDestination:
             with contextlib.closing(CommittedObjects(self._folder)) as committed:
                 archive = f"{self._model.title} at {self._model.host}"
                 committed.add(
-                    response["asked"], sop_class=response["sop_class"], digest=digest, archive=archive
+                    response["asked"],
+                    sop_class=response["sop_class"],
+                    digest=digest,
+                    archive=archive,
+                    document_id=document_id,
                 )
         except (sqlite3.Error, OSError) as error:
             _log.warning("cannot record a storage commitment", extra={"reason": str(error)})

@@ -15,6 +15,9 @@ as a server:
   routes by calling and called AE title and by address, also after kill -9: {status: done, proof: [tests/system/test_envelope_routes.py]}
   idle associations do not use a thread: {status: done, proof: *peers}
   storage commitment to modalities, once an archive has committed: {status: done, proof: *peers}
+  a resent object needs a new commitment, and `retry` omits superseded versions: {status: done, proof: [tests/drivers/dicom/test_dicom_resending.py]}
+  pending commitment requests across a restart: {status: todo, why: "pending storage commitment requests get no report after a restart, or after a reload that changes the source"}
+  commitment to a resent object that the archive rejects as a duplicate: {status: todo, why: "if an archive rejects a resent object because it already has it, the modality gets a failure report"}
 
 as a caller:
   C-STORE, in the stored transfer syntax or another uncompressed one: {status: done, proof: &negotiation [tests/drivers/dicom/test_dicom_interop.py, tests/drivers/dicom/test_dicom_negotiation.py, tests/drivers/dicom/test_dicom_conversion.py]}

@@ -114,6 +114,11 @@ class DicomReceiver:
             listener_socket.close()
             RECEIVERS.discard(self)
             self.bound = self._intake = None
+            if self._reports:
+                _log.warning(
+                    "pending storage commitment requests get no report; modalities must repeat them",
+                    extra={"listen": str(self._model.listen), "requests": self._reports},
+                )
             if self._process is not None:
                 self._process.stop("the gateway is stopping")
 

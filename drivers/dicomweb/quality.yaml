@@ -27,6 +27,7 @@ peers:
   "dicomweb-client: STOW-RS, QIDO-RS and WADO-RS": {status: done, proof: *server}
 
 security:
+  a study whose objects have different patient IDs: {status: todo, why: "a study whose objects have different patient IDs is found and retrieved as a whole under each ID"}
   TLS and tokens in both directions: {status: done, proof: *interop}
   searches and retrievals are off by default, and audited before the response: {status: done, proof: [tests/drivers/dicomweb/test_dicomweb_server.py, tests/drivers/dicomweb/test_dicomweb_limits.py]}
   tokens of an OAuth issuer at the source: {status: todo, why: "a DICOMweb source accepts only configured tokens, not those of an OAuth issuer"}

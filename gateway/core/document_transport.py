@@ -286,6 +286,23 @@ class OrderedDestination(Protocol):
 
 
 @runtime_checkable
+class CommittingDestination(Protocol):
+    """A `DocumentDestination` whose commitments are reported to senders. It also gets duplicates."""
+
+    @property
+    def reports_commitments(self) -> bool:
+        """Whether this is enabled in its configuration."""
+        ...
+
+    def require_commitment(self, fields: Mapping[str, str], *, after: tuple[int, int]) -> None:
+        """Accept a commitment to this object only for a document whose `id` is after a journal position.
+
+        Called before the document is stored. Blocks, may run on any thread, and raises `StorageError`.
+        """
+        ...
+
+
+@runtime_checkable
 class ParsingDestination(Protocol):
     """A `DocumentDestination` that parses the documents it sends."""
 

@@ -16,6 +16,7 @@ from gateway.core.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.document_transport import (
     ArchivedContent,
     ArchivedDocument,
+    CommittingDestination,
     DocumentDestination,
     DocumentIntake,
     DocumentSource,
@@ -33,7 +34,8 @@ from gateway.features.documents.api import DocumentRefusal
 from gateway.features.documents.edited_delivery import EditedDelivery
 from gateway.features.documents.fields import FieldReader, sanitise_label
 from gateway.features.documents.queue import Delivery
-from gateway.features.documents.records import TAKEN_OVER, StoredDocument, id_text, parse_id
+from gateway.features.documents.records import LANE, TAKEN_OVER, StoredDocument, id_text, parse_id
+from gateway.features.documents.repetitions import OBJECT_ID
 from gateway.features.documents.route_translations import DocumentTranslations, PartialDelivery
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.split_files import FileSplitter, Origin
@@ -59,8 +61,13 @@ class RunningSource:
         reader: Callable[[], FieldReader],
         translations: DocumentTranslations,
         destinations: Callable[[], Mapping[str, DocumentDestination]] = dict,
+        starting: Callable[[], Mapping[str, DocumentDestination]] = dict,
     ) -> None:
-        """`destinations` returns the running destinations by name, for acknowledgements that arrive here."""
+        """`destinations` returns the running destinations by name, for acknowledgements that arrive here.
+
+        `starting` returns those that a reload is about to start.
+        """
+        self._starting: Final = starting
         self._destinations: Final = destinations
         self._translations: Final = translations
         self.spec: Final = spec
@@ -120,14 +127,40 @@ class RunningSource:
                     if not may_be_several and self._can_skip_parsing(label)
                     else await self._inspect(document, envelope)
                 )
+                repeat_to = await self._require_commitments(document, {**fields, **envelope}, unfit)
                 await self._service.accept(
-                    document, fields=fields, label=title, unfit=unfit, **origin._asdict()
+                    document, fields=fields, label=title, unfit=unfit, repeat_to=repeat_to, **origin._asdict()
                 )
         except ValueError:
             self._refused += 1
             self._service.require_open()[0].discard(document)
             raise
         self._accepted += 1
+
+    async def _require_commitments(
+        self, document: Document, fields: Mapping[str, str], unfit: Collection[str]
+    ) -> Collection[str]:
+        """Invalidate earlier commitments to an object. Return the destinations that must commit again."""
+        if OBJECT_ID not in fields:
+            return ()
+        store, _ = self._service.require_open()
+        routed = self._service.preview_routing(document.type, fields, source=self.spec.name, unfit=unfit)
+        committing = {
+            name: transport
+            for name, transport in {**self._destinations(), **self._starting()}.items()
+            if name in routed
+            and isinstance(transport, CommittingDestination)
+            and transport.reports_commitments
+        }
+        try:
+            for transport in committing.values():
+                await self._thread.run(
+                    partial(transport.require_commitment, fields, after=store.journal.end(LANE))
+                )
+        except StorageError:
+            store.discard(document)
+            raise
+        return committing.keys()
 
     async def resend(self, data: bytes, *, sender: str) -> None:
         """Implement `ResendingIntake.resend`: accept the document again if a destination is missing it."""

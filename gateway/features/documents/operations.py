@@ -21,6 +21,7 @@ from gateway.features.documents.search import DocumentMatch, DocumentQuery, Read
 from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.spool import Spool
 from gateway.features.documents.store import DocumentStore
+from gateway.features.documents.superseded import LatestVersions
 from gateway.features.documents.translation import NO_MAP, Translation
 
 T = TypeVar("T")
@@ -250,13 +251,36 @@ class DocumentOperations:
         while await self._service.finder.run(check_batch):
             """Other work may use the thread between batches."""
 
-    async def retry(self, name: str, ids: tuple[Position, ...] = ()) -> int:
-        """Resend the dead-lettered documents in `ids`, or all of them if it is empty. Return the count."""
+    async def retry(
+        self,
+        name: str,
+        ids: tuple[Position, ...] = (),
+        *,
+        on_superseded: Callable[[Position], None] = lambda _id: None,
+    ) -> int:
+        """Resend the dead-lettered documents in `ids`, or all of them if it is empty. Return the count.
+
+        An object that has a later version is passed to `on_superseded`, and resent only if it is in `ids`.
+        """
+        store, _ = self._service.require_open()
+        versions = LatestVersions(name, store.repetitions, store.journal.end(LANE))
+        if (dead_letters := store.dead_letter_queue(name)) is not None:
+            await wait_committed(store.journal.save_cursors(LANE), store)
+            waiting = (delivery.stored for delivery in dead_letters.each_waiting())
+            await self._service.finder.run(lambda: versions.read(waiting, self._service.documents()))
+
+        def is_omitted(stored: StoredDocument) -> bool:
+            if not versions.is_superseded(stored):
+                return False
+            on_superseded(stored.id)
+            return not ids
+
         return await self._for_each_dead_letter(
             name,
             ids,
             lambda store, aside, delivery: store.move(aside, delivery, name),
             prepare=lambda delivery: self._with_current_edit(delivery, name),
+            is_omitted=is_omitted,
         )
 
     def _with_current_edit(self, delivery: Delivery, name: str) -> Delivery:
@@ -311,6 +335,7 @@ class DocumentOperations:
         action: Callable[[DocumentStore, DocumentQueue, Delivery], Receipt],
         *,
         prepare: Callable[[Delivery], Delivery] = lambda delivery: delivery,
+        is_omitted: Callable[[StoredDocument], bool] = lambda _stored: False,
     ) -> int:
         self._queue(name)
         store, _ = self._service.require_open()
@@ -325,6 +350,8 @@ class DocumentOperations:
         while chunk := await self._service.finder.run(lambda: list(islice(chosen, _CHUNK))):
             for delivery in chunk:
                 await self._service.wait_for_capacity()
+                if is_omitted(delivery.stored):
+                    continue
                 await wait_committed(action(store, dead_letters, delivery), store)
                 missing.discard(delivery.stored.id)
                 count += 1

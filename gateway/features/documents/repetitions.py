@@ -13,7 +13,7 @@ from gateway.disk.record import Position
 from gateway.features.documents.records import REFUSED, destinations_of, stream_name
 
 RECENT_MAX: Final = 10_000  # documents remembered; a duplicate of an older one is stored again
-_OBJECT_ID: Final = "SOPInstanceUID"  # the indexed field that all versions of one object share
+OBJECT_ID: Final = "SOPInstanceUID"  # the indexed field that all versions of one object share
 
 
 def _identity(document: Document, fields: Mapping[str, str]) -> str:
@@ -45,12 +45,17 @@ class Repetitions:
         entry = self._recent.get((identity, stream))
         if entry is None or not 0 <= now_ns - entry[0] < within_ns:
             return None
-        version = self._versions.get(fields.get(_OBJECT_ID, ""))
+        version = self._versions.get(fields.get(OBJECT_ID, ""))
         if version is not None and (version[0] != document.digest or entry[1] < version[1]):
             return None
         names = tuple(name for name in destinations_of(stream) if (identity, name + REFUSED) in self._recent)
         self.count += not names
         return names
+
+    def has_other_version(self, document: Document, fields: Mapping[str, str], *, after: Position) -> bool:
+        """Return whether the object's latest version is different and was queued after a position."""
+        version = self._versions.get(fields.get(OBJECT_ID, ""))
+        return version is not None and version[0] != document.digest and version[1] > after
 
     def is_missing(self, digest: str, names: Iterable[str]) -> bool:
         """Return whether one of these destinations rejected or discarded a document and still lacks it."""
@@ -64,7 +69,7 @@ class Repetitions:
         for name in names:
             self._recent.pop((identity, name + REFUSED), None)
         self._remember((identity, stream_name(names)), (document.received_ns, position))
-        if (object_id := fields.get(_OBJECT_ID)) and not any(name.endswith(REFUSED) for name in names):
+        if (object_id := fields.get(OBJECT_ID)) and not any(name.endswith(REFUSED) for name in names):
             digest, since = self._versions.pop(object_id, ("", position))
             self._versions[object_id] = document.digest, since if digest == document.digest else position
             if len(self._versions) > RECENT_MAX:

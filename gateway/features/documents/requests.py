@@ -43,6 +43,7 @@ from gateway.features.documents.views import document_view, list_view
 
 DOWNLOADS_MAX: Final = 1000  # concurrent downloads of originals that are tracked
 READERS_MAX: Final = 16  # cached field readers for recently searched field paths
+_IDS_SHOWN: Final = 20
 NO_PERMISSION: Final = (
     "reading documents requires a separate permission that no role includes: an administrator grants it on "
     "the Users page, or with `gateway user allow NAME documents`"
@@ -289,8 +290,10 @@ async def _execute(operations: DocumentOperations, request: DocumentRequest) -> 
             count = await operations.replay(name, request.query)
             return DocumentsDone(done=f"{_documents(count)} requeued for {name}", documents=count)
         case "retry":
-            count = await operations.retry(name, ids)
-            return DocumentsDone(done=f"{_documents(count)} requeued for {name}", documents=count)
+            superseded: list[Position] = []
+            count = await operations.retry(name, ids, on_superseded=superseded.append)
+            remark = _superseded_remark(superseded, is_sent=bool(ids))
+            return DocumentsDone(done=f"{_documents(count)} requeued for {name}{remark}", documents=count)
         case "delete":
             count = await operations.delete(name, ids)
             return DocumentsDone(
@@ -301,6 +304,20 @@ async def _execute(operations: DocumentOperations, request: DocumentRequest) -> 
             return DocumentsDone(
                 done=f"queue of {name} discarded; waiting documents: {count}", documents=count
             )
+
+
+def _superseded_remark(ids: list[Position], *, is_sent: bool) -> str:
+    if not ids:
+        return ""
+    listed = ", ".join(map(id_text, ids[:_IDS_SHOWN]))
+    if len(ids) > _IDS_SHOWN:
+        listed += f" and {len(ids) - _IDS_SHOWN} more"
+    if is_sent:
+        return f"; this can overwrite a later version of {listed}: `replay` that version to restore it"
+    return (
+        f"; not resent because a later version of the object exists: {listed}. "
+        "Discard these with `delete`, or pass their IDs to `retry` to overwrite the later version"
+    )
 
 
 def _documents(count: int) -> str:

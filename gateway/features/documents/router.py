@@ -208,6 +208,7 @@ class DocumentService:
         sender: str = "",
         file_name: str = "",
         repeated_within_ns: int = 0,
+        repeat_to: Collection[str] = (),
         unfit: Collection[str] = (),
         not_to: Collection[str] = (),
         envelope: Mapping[str, str] = NO_ENVELOPE,
@@ -234,6 +235,7 @@ class DocumentService:
             sender=sender,
             file_name=file_name,
             repeated_within_ns=repeated_within_ns,
+            repeat_to=repeat_to,
             unfit=unfit,
             not_to=not_to,
             envelope=envelope,
@@ -254,6 +256,7 @@ class DocumentService:
         then: Callable[[StorageError | None], None],
         file_name: str = "",
         repeated_within_ns: int = 0,
+        repeat_to: Collection[str] = (),
         unfit: Collection[str] = (),
         not_to: Collection[str] = (),
         envelope: Mapping[str, str] = NO_ENVELOPE,
@@ -281,6 +284,7 @@ class DocumentService:
             note=exclusion_note(not_to),
             translations=translations,
             repeated_within_ns=repeated_within_ns,
+            repeat_to=repeat_to,
         )
         position = store.journal.end(LANE)
         self.unrouted += not names and not not_to

@@ -93,6 +93,7 @@ class Documents(Service[DocumentsSpec]):
         self._requests: DocumentRequests | None = None
         self._sources: dict[str, RunningSource] = {}
         self._destinations: dict[str, RunningDestination] = {}
+        self._starting: dict[str, DocumentDestination] = {}  # during a reload: not running yet
         self._readers: dict[str, FieldReader] = {}  # by source: reads the fields that its routes need
         self._rollback: Final = DocumentRollback(
             journal=journal, state=state, filesystem=filesystem, clock=clock
@@ -243,7 +244,12 @@ class Documents(Service[DocumentsSpec]):
         """Create the sources and destinations that are new or changed, without starting them."""
         sources = {
             name: RunningSource(
-                spec, service, partial(self._reader_of, name), self._translations, self._transports
+                spec,
+                service,
+                partial(self._reader_of, name),
+                self._translations,
+                self._transports,
+                lambda: self._starting,
             )
             for name, spec in section.sources.items()
             if name not in self._sources or self._sources[name].spec != spec
@@ -269,6 +275,7 @@ class Documents(Service[DocumentsSpec]):
         sources: dict[str, RunningSource],
         destinations: dict[str, RunningDestination],
     ) -> None:
+        self._starting = {name: destination.transport for name, destination in destinations.items()}
         for name in [key for key in self._sources if key in sources or key not in section.sources]:
             await self._stop_source(name)
         obsolete = [
@@ -281,6 +288,7 @@ class Documents(Service[DocumentsSpec]):
             name: self._make_reader(section, name, spec) for name, spec in section.sources.items()
         }
         self._destinations |= destinations
+        self._starting = {}
         for name, destination in destinations.items():
             self._supervisor.spawn(f"{TASK} to {name}", destination.run)
         self._sources |= sources

@@ -5,7 +5,7 @@ it.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -41,6 +41,7 @@ from gateway.features.documents.records import (
 from gateway.features.documents.references import References
 from gateway.features.documents.repetitions import Repetitions
 from gateway.features.documents.spool import Spool
+from gateway.features.documents.superseded import HAD_LATER_VERSION
 from gateway.features.documents.translation import Translation
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.jobs import WriteMode
@@ -274,6 +275,7 @@ class DocumentStore:
         origin: Position | None = None,
         translations: Mapping[str, Translation] = _NO_TRANSLATIONS,
         repeated_within_ns: int = 0,
+        repeat_to: Collection[str] = (),
     ) -> Receipt:
         """Accept a document. See `StoredDocument` for the metadata arguments.
 
@@ -282,7 +284,7 @@ class DocumentStore:
 
         The same bytes for the same destinations and called AE title within `repeated_within_ns` are a
         duplicate from a sender that missed the acknowledgement. A duplicate gets a receipt, but is stored
-        again only for destinations that rejected or discarded it.
+        again only for destinations that rejected or discarded it, and for those in `repeat_to`.
 
         Raises `StorageFull` if there is currently no space, and `StorageError` if the disk has failed. In
         both cases nothing was accepted, the spool object is deleted, and the sender must resend the whole
@@ -294,6 +296,8 @@ class DocumentStore:
         missing = self.repetitions.missing_at(
             document, stream, fields=fields, within_ns=repeated_within_ns, now_ns=now_ns
         )
+        if missing is not None and repeat_to:
+            missing = tuple(name for name in names if name in missing or name in repeat_to)
         if missing:
             names, stream, queues = (
                 missing,
@@ -410,6 +414,10 @@ class DocumentStore:
         dead_letter_name = queue.name + REFUSED
         self._queue(dead_letter_name).max_bytes = queue.max_bytes
         self._queue(dead_letter_name).is_configured = queue.is_configured
+        stored = delivery.stored
+        if self.repetitions.has_other_version(stored.document, stored.fields, after=stored.id):
+            stored = msgspec.structs.replace(stored, fields={**stored.fields, HAD_LATER_VERSION: "true"})
+            delivery = msgspec.structs.replace(delivery, stored=stored)
         return self.move(queue, delivery, dead_letter_name, note=reason, parts=parts)
 
     def dead_letter_queue(self, name: str) -> DocumentQueue | None:

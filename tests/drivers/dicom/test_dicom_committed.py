@@ -19,9 +19,15 @@ def receive(folder, data, sender="CT1", *, has_archive=True):
     record_received(folder, UID, [data], sender=sender, has_archive=has_archive)
 
 
-def commit(folder, data, archive="pacs"):
+def commit(folder, data, archive="pacs", document_id="1-1"):
     with closing(CommittedObjects(folder)) as objects:
-        objects.add(UID, sop_class=CT, digest=hashlib.sha256(data).hexdigest(), archive=archive)
+        objects.add(
+            UID,
+            sop_class=CT,
+            digest=hashlib.sha256(data).hexdigest(),
+            archive=archive,
+            document_id=document_id,
+        )
 
 
 def failure(folder, sender="CT1", sop_class=CT):

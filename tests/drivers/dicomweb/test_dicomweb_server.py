@@ -346,7 +346,7 @@ def test_metadata_of_big_endian_pixels_of_32_bits(site) -> None:
 def test_a_stored_object_is_not_covered_by_the_commitment_to_another_version(site) -> None:
     sop_class = dcmread(IMAGE).SOPClassUID
     with closing(CommittedObjects(site.gateway.state / "dicom")) as committed:
-        committed.add("1.2.977.1.1", sop_class=sop_class, digest="earlier", archive="pacs")
+        committed.add("1.2.977.1.1", sop_class=sop_class, digest="earlier", archive="pacs", document_id="1-1")
         assert not committed.failures({"1.2.977.1.1": sop_class}, sender="CT1")
         site.store(image(977, 1, 1))
         assert committed.failures({"1.2.977.1.1": sop_class}, sender="CT1")

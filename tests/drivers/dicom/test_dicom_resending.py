@@ -1,0 +1,172 @@
+"""Objects that a modality or an operator sends again: commitments and superseded versions."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+
+from drivers.dicom.committed import CommittedObjects
+from drivers.dicom.config import DicomDestination as Model
+from drivers.dicom.destination import DicomDestination
+from drivers.dicom.wire.terms import PROCEDURE_STEP
+from drivers.folder.config import FolderSource
+from gateway.config.document_models import EndpointSpec
+from gateway.core.document import Document
+from gateway.features.documents.api import DocumentRequest
+from gateway.features.documents.endpoints import RunningSource
+from gateway.features.documents.records import LANE, id_text
+from gateway.features.documents.requests import _execute
+from gateway.features.documents.route_translations import DocumentTranslations
+from gateway.features.documents.routes import Route
+from gateway.features.documents.search import DocumentQuery
+from gateway.features.documents.store import Destination
+from gateway.features.documents.superseded import LatestVersions
+from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.service_rig import run
+from tests.features.documents.support import Bench
+from tests.features.documents.test_operations import run_with_site
+
+UID, CT = "1.2.3", "1.2.840.10008.5.1.4.1.1.2"
+FIELDS = {"SOPInstanceUID": UID, "SOPClassUID": CT}
+
+
+class Clinic:
+    """A source, the archive `lab` with storage commitment, and `other` without."""
+
+    def __init__(self, service, state):
+        self.service, self.state = service, state
+        self.archive = DicomDestination(
+            Model.model_validate({"driver": "dicom", "host": "127.0.0.1", "title": "PACS", "commit": True})
+        )
+        self.archive.set_state_dir(state)
+        self.destinations = {"lab": self.archive}
+        self.route_to("lab", "other")
+        model = FolderSource.model_validate({"driver": "folder", "path": "/nowhere", "type": "dicom"})
+        reader = SimpleNamespace(read=lambda *_: ("", FIELDS))
+        self.source = RunningSource(
+            EndpointSpec(name="ct", driver="folder", model=model),
+            service,
+            lambda: reader,
+            DocumentTranslations({}),
+            lambda: self.destinations,
+        )
+
+    def route_to(self, *names):
+        self.service.reload([Destination(name="lab"), Destination(name="other")], [Route(to=names)])
+
+    async def send(self, versions):
+        for version in versions:
+            await self.source.accept(version.encode(), is_repetition_possible=True)
+
+    def commit_next(self):
+        """Let the archive commit to the next object, and return whether a modality now gets success."""
+        queue = self.service.store.queues["lab"]
+        delivery = queue.read()
+        document_id = id_text(delivery.stored.position).replace("/", "-")
+        self.archive._write_committed(
+            {"asked": UID, "sop_class": CT}, delivery.stored.document.digest, document_id
+        )
+        queue.acknowledge(delivery)
+        return self.is_committed()
+
+    def is_committed(self):
+        with closing(CommittedObjects(self.state / "dicom")) as objects:
+            return not objects.failures({UID: CT}, sender="CT1")
+
+
+def run_clinic(directory, work):
+    async def main(service):
+        clinic = Clinic(service, directory / "state")
+        with closing(clinic.source), closing(clinic.archive):
+            await work(clinic)
+
+    run(directory / "journal", main)
+
+
+def test_a_duplicate_is_forwarded_and_needs_a_new_commitment(tmp_path):
+    async def work(clinic):
+        for _ in range(2):
+            await clinic.send("A")
+            assert not clinic.is_committed()
+            assert clinic.commit_next()
+        assert clinic.service.store.queues["other"].waiting == 1
+        clinic.route_to("other")
+        await clinic.send("A")
+        assert clinic.is_committed()
+
+    run_clinic(tmp_path, work)
+
+
+def test_only_the_last_transfer_counts_when_a_version_returns(tmp_path):
+    async def work(clinic):
+        await clinic.send("ABA")
+        assert [clinic.commit_next() for _ in range(3)] == [False, False, True]
+        await clinic.send("BA")
+        assert not clinic.is_committed()
+
+    run_clinic(tmp_path, work)
+
+
+def test_an_object_from_before_commitment_was_enabled_can_be_resent(tmp_path):
+    async def work(clinic):
+        clinic.destinations = {}
+        await clinic.send("A")
+        queue = clinic.service.store.queues["lab"]
+        queue.acknowledge(queue.read())
+        clinic.destinations = {"lab": clinic.archive}
+        await clinic.send("A")
+        assert clinic.commit_next()
+
+    run_clinic(tmp_path, work)
+
+
+@pytest.mark.parametrize(
+    ("versions", "rejected", "sop_class", "resent"),
+    [("AB", "A", CT, ""), ("AB", "AB", CT, "B"), ("ABA", "AB", CT, "AA"), ("AB", "AB", PROCEDURE_STEP, "AB")],
+)
+def test_retry_sends_a_superseded_version_only_by_id(tmp_path, versions, rejected, sop_class, resent):
+    async def work(site):
+        async def retry(*ids):
+            await site.until(lambda: not site.waiting())
+            site.respond = lambda _: None
+            site.lab.clear()
+            request = DocumentRequest(
+                action="retry", destination="lab", by="anna", query=DocumentQuery(ids=ids)
+            )
+            result = await _execute(site.operations, request)
+            await site.until(lambda: not site.waiting())
+            return result.done
+
+        site.respond = lambda text: "no order" if text in rejected else None
+        for version in versions:
+            document = Document.of("dicom", version.encode())
+            await site.service.accept(document, fields={**FIELDS, "SOPClassUID": sop_class})
+        message = await retry()
+        assert "".join(site.lab) == resent
+        omitted, _ = await site.operations.find(DocumentQuery(state="refused"))
+        assert len(omitted) == (sop_class == CT)
+        for match in omitted:
+            assert f"a later version of the object exists: {id_text(match.id)}" in message
+            assert "can overwrite a later version" in await retry(match.id)
+            assert len(site.lab) == 1
+
+    run_with_site(tmp_path, work)
+
+
+@pytest.mark.parametrize("is_later_version_first", [False, True])
+def test_a_later_version_that_is_not_read_from_the_journal_still_counts(is_later_version_first):
+    """It was deleted by retention, or it arrives while `retry` is running."""
+    bench = Bench(FaultyFileSystem())
+    store = bench.store
+    for version in "AB" if is_later_version_first else "A":
+        bench.put(version, "lab", fields=FIELDS)
+    store.dead_letter(store.queues["lab"], store.queues["lab"].read(), "no order")
+    store.journal.commit()
+    stored = store.dead_letter_queue("lab").read().stored
+    versions = LatestVersions("lab", store.repetitions, store.journal.end(LANE))
+    versions.read([stored], [stored])
+    assert versions.is_superseded(stored) == is_later_version_first
+    bench.put("C", "lab", fields=FIELDS)
+    assert versions.is_superseded(stored)
