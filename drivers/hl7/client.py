@@ -8,6 +8,7 @@ from typing import Final
 
 from drivers.hl7.wire.acks import Ack, read_ack
 from drivers.hl7.wire.mllp import MllpSession
+from drivers.hl7.wire.receipts import COMMIT, is_receipt
 from gateway.aio.pump import Pump
 from gateway.aio.tls import TlsFiles
 from gateway.client.one_shot import connect
@@ -44,10 +45,9 @@ class MllpClient:
         """The pump of the most recent connection, which may have been lost."""
         return None if self._connection is None else self._connection.pump
 
-    @property
-    def unreadable_bytes(self) -> int:
-        """The number of bytes on the most recent connection that were not acknowledgements."""
-        return 0 if self._connection is None else self._connection.unreadable_bytes
+    def take_unreadable(self) -> bool:
+        """Return whether anything but acknowledgements and receipts has arrived since the last call."""
+        return self._connection is not None and self._connection.take_unreadable()
 
     @property
     def is_connected(self) -> bool:
@@ -87,12 +87,13 @@ class Connection:
         self.session: Final = MllpSession(size_max=ACK_BYTES_MAX)
         self.pump: Pump | None = None
         self._on_ack: Final = on_ack
-        self._other_bytes = 0  # in frames that are not acknowledgements
+        self._has_unreadable_frame = False
 
-    @property
-    def unreadable_bytes(self) -> int:
-        """The number of received bytes that were not acknowledgements."""
-        return self._other_bytes + self.session.noise_bytes
+    def take_unreadable(self) -> bool:
+        """See `MllpClient.take_unreadable`."""
+        is_unreadable = self._has_unreadable_frame or not is_receipt(self.session.noise_sample)
+        self._has_unreadable_frame, self.session.noise_sample = False, b""
+        return is_unreadable
 
     def link_up(self) -> None:
         """Do nothing when the connection opens."""
@@ -104,11 +105,11 @@ class Connection:
                 ack = read_ack(message)
             except ValueError:
                 ack = None
-            if ack is None:
-                self._other_bytes += len(message)
-                _log.warning("an HL7 receiver sent a message that is not an acknowledgement")
-            else:
+            if ack is not None:
                 self._on_ack(ack)
+            elif message != COMMIT:
+                self._has_unreadable_frame |= not is_receipt(message)
+                _log.warning("an HL7 receiver sent a message that is not an acknowledgement")
 
     def link_closing(self) -> None:
         """Do nothing, because MLLP has no closing handshake."""

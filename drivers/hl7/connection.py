@@ -198,7 +198,7 @@ class ReceiverConnection:
         if trusts_silence and not was_connected:
             await self._connect_and_wait()
         pump = await self._client.send(exchange.message)
-        unreadable_bytes = self._client.unreadable_bytes
+        self._client.take_unreadable()  # earlier data, such as a banner, is not a response to this message
         exchange.copies += 1
         if not exchange.was_written:
             self._record_written(exchange)
@@ -210,7 +210,7 @@ class ReceiverConnection:
                 await exchange.wait(pump, min(SILENCE_S, self._timeout_s))
         if exchange.outcome.done() or exchange.is_stored:
             return
-        self._check_silence(unreadable_bytes, is_trusted=trusts_silence)
+        self._check_silence(is_trusted=trusts_silence)
         if exchange.shares_id and not pump.lost.done():  # its own acknowledgement may have been ambiguous
             await self._free_control_id(exchange.header.control_id)
         exchange.shares_id = False  # the next copy gets a new connection
@@ -233,9 +233,9 @@ class ReceiverConnection:
                 f"s{_unmatched_hint(exchange)}"
             )
 
-    def _check_silence(self, unreadable_bytes: int, *, is_trusted: bool) -> None:
-        """Raise LinkError if silence would mean success, but more unreadable bytes have arrived."""
-        if is_trusted and self._client.unreadable_bytes > unreadable_bytes:
+    def _check_silence(self, *, is_trusted: bool) -> None:
+        """Raise LinkError if silence would mean success, but an unreadable response has arrived."""
+        if is_trusted and self._client.take_unreadable():
             raise LinkError(
                 f"{self._model.receiver}: found a response that is not an acknowledgement, expected one or "
                 "silence; check `host`, or set `ack_mode: none`"

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from drivers.hl7.header_rules import Header, validate_header
 from drivers.hl7.value_rules import quote_text, validate_text, validate_values
 from drivers.hl7.wire.blocks import BYTE_ORDER_MARK, normalise_terminators
+from drivers.hl7.wire.boundaries import Boundaries
 from drivers.hl7.wire.definitions import FIELD_TYPES, SEGMENTS
 from drivers.hl7.wire.message import NULL, Delimiters
 from drivers.hl7.wire.value_types import VALUE_TYPES
@@ -69,9 +70,11 @@ class _FileValidator:
             yield Finding(line=0, found="an empty file", expected="an HL7 v2 message")
             return
         header: Header | None = None
+        boundaries = Boundaries()
         for line in lines:
-            name = line.data[:3].decode("latin-1")
-            if name == "MSH" and (len(line.data) < 4 or not line.data[3:4].isalnum()):
+            is_boundary = boundaries.accept(line.data) or (line.data == b"MSH" and header is None)
+            name = line.data[:3].decode("latin-1") if is_boundary else ""
+            if name == "MSH":
                 header, header_findings = validate_header(line.number, line.data)
                 yield from header_findings
                 self._headers.append(header)

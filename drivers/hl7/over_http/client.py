@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import zlib
 from collections.abc import Iterator
 from email.utils import formatdate
@@ -14,11 +15,13 @@ from drivers.hl7.config import Hl7Destination
 from drivers.hl7.over_http.payload import MEDIA_TYPE, ContentType, body_as_utf8
 from drivers.hl7.wire.acks import Ack, read_ack
 from drivers.hl7.wire.batches import each_message
+from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from gateway.aio.http.client_session import HttpResponse
 from gateway.client.web_client import WebClient, WebCredentials
 from gateway.core.clock import NS_PER_S, Clock
 
 _ACKS_READ: Final = 10  # of one response; CA and AA are usual
+_INDENT: Final = re.compile(rb"(?<![^\r\n\x0b])[ \t\x00]+")
 _GZIP_MAGIC: Final = b"\x1f\x8b"
 _GZIP_WINDOW_BITS: Final = 31
 # These statuses concern the login or the receiver's state, so every message would be rejected.
@@ -55,19 +58,23 @@ def acks_in(response: HttpResponse) -> Iterator[Ack]:
     """
     if response.status in _NOT_ABOUT_MESSAGE:
         return
-    body = response.body
-    if body.startswith(_GZIP_MAGIC):  # some proxies compress although the request did not ask for it
-        with contextlib.suppress(zlib.error):  # the body then has no acknowledgement
-            body = zlib.decompressobj(_GZIP_WINDOW_BITS).decompress(body, ACK_BYTES_MAX)
-    codec = ContentType.parse(response.headers.get("content-type", "")).codec
-    body = (codec and body_as_utf8(body, codec)) or body
-    for message in islice(each_message(body), _ACKS_READ):
+    for message in islice(each_message(_INDENT.sub(b"", decoded_body(response))), _ACKS_READ):
         try:
             ack = read_ack(message)
         except ValueError:
             continue
         if ack is not None and (is_success(response) or not ack.is_positive):
             yield ack
+
+
+def decoded_body(response: HttpResponse) -> bytes:
+    """Return the body, decompressed and converted to UTF-8 if possible."""
+    body = response.body
+    if body.startswith(_GZIP_MAGIC):  # some proxies compress although the request did not ask for it
+        with contextlib.suppress(zlib.error):  # the body then has no acknowledgement
+            body = zlib.decompressobj(_GZIP_WINDOW_BITS).decompress(body, ACK_BYTES_MAX)
+    codec = ContentType.parse(response.headers.get("content-type", "")).codec
+    return ((codec and body_as_utf8(body, codec)) or body).removeprefix(BYTE_ORDER_MARK)
 
 
 def is_success(response: HttpResponse) -> bool:

@@ -17,13 +17,21 @@ from drivers.hl7.late_acks import (
     is_power_of_ten,
     rejection_reason_of,
 )
-from drivers.hl7.over_http.client import acks_in, create_client, describe_status, is_success, post
+from drivers.hl7.over_http.client import (
+    acks_in,
+    create_client,
+    decoded_body,
+    describe_status,
+    is_success,
+    post,
+)
 from drivers.hl7.over_http.credentials import load_credentials
 from drivers.hl7.over_http.payload import to_utf8
 from drivers.hl7.sent_ids import SentIds, is_addressed_to
 from drivers.hl7.wire.acks import Ack
 from drivers.hl7.wire.header import MessageHeader
 from drivers.hl7.wire.message import prepare_for_sending
+from drivers.hl7.wire.receipts import is_receipt
 from gateway.aio.cancellation import CancelledAfterStoring
 from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.endpoint import STOPPING
@@ -147,10 +155,10 @@ class HttpReceiverConnection:
                 f"{model.address}: found {response.status_text} without an acknowledgement, expected one in "
                 "the body; set `ack_mode: none` if the receiver sends none"
             )
-        if not acks and response.body.strip() and model.ack_mode != "none":  # such as a login page
+        if not acks and model.ack_mode != "none" and not is_receipt(decoded_body(response)):  # a login page
             raise LinkError(
                 f"{model.address}: found {response.status_text} with a body that is not an acknowledgement, "
-                "expected one or an empty body; check `url`, or set `ack_mode: none`"
+                "expected one, `OK` or an empty body; check `url`, or set `ack_mode: none`"
             )
         return None
 

@@ -134,6 +134,7 @@ def _msh(
 
 def read_ack(message: bytes) -> Ack | None:
     """Parse an acknowledgement. Return None for any other message; raises ValueError if it is not HL7."""
+    message = message.removeprefix(BYTE_ORDER_MARK).lstrip()
     header = read_header(message)
     separators = header.delimiters
     segments = _ack_segments(message, separators.field)

@@ -11,14 +11,15 @@ from itertools import chain
 from typing import Final
 
 from drivers.hl7.wire.blocks import BLOCK_BYTES, BYTE_ORDER_MARK, before_frame_end, segment_blocks
+from drivers.hl7.wire.boundaries import LOOKAHEAD_BYTES, NAMES, Boundaries
 from gateway.core.document import ATTACHED_BYTES_MAX, DocumentTooLargeError
 
-_HEADS: Final = (b"MSH", b"FHS", b"BHS", b"BTS", b"FTS")
-"""The segments that begin or end a message, a file or a batch."""
-_HEAD_BYTES: Final = 4  # the segment name and the field separator
 _BEFORE_HEAD: Final = (b"\r", b"\n", b"\x0b", BYTE_ORDER_MARK)
 _SEGMENT: Final = re.compile(rb"(?<![^\r\n])(?![BF][HT]S)[A-Z][A-Z0-9]{2}\|")
-_NO_CONTENT: Final = re.compile(rb"(?:[\x00\t\n\r \x0b\x1a\x1c]|%b|[BF][HT]S[^\r\n]*+)*+" % BYTE_ORDER_MARK)
+_BATCH_SEGMENT: Final = re.compile(rb"[^\r\n]*+")
+_NO_CONTENT: Final = re.compile(
+    rb"(?:[\x00\t\n\r \x0b\x1a\x1c]|%b|[BF][HT]S(?:\|[^\r\n]*+)?)*+" % BYTE_ORDER_MARK
+)
 
 
 def split(data: bytes) -> list[bytes]:
@@ -29,7 +30,7 @@ def split(data: bytes) -> list[bytes]:
 def each_message(data: bytes) -> Iterator[bytes]:
     """Yield the messages that `split` returns."""
     start = None
-    for head in _heads(data, 0):
+    for head in _heads(data, 0, len(data), Boundaries()):
         if start is not None:
             yield _strip_framing(data[start:head])
         start = head if data.startswith(b"MSH", head) else None
@@ -43,13 +44,17 @@ def each_checked_message(data: bytes) -> Iterator[tuple[bytes, bool]]:
     It is not if anything other than framing and batch segments follows it, or precedes the first message.
     """
     message, is_whole, start = None, True, None
-    for end in chain(_heads(data, 0), [len(data)]):
+    for end in chain(_heads(data, 0, len(data), Boundaries()), [len(data)]):
         if start is not None and data.startswith(b"MSH", start):
             if message is not None:
                 yield message, is_whole
                 is_whole = True
             message = _strip_framing(data[start:end])
             start += len(message)
+        elif start is not None and (
+            segment := _BATCH_SEGMENT.match(data, start, min(end, start + BLOCK_BYTES))
+        ):
+            start = segment.end()
         start = start or 0
         is_whole &= end - start <= BLOCK_BYTES and _NO_CONTENT.fullmatch(data, start, end) is not None
         start = end
@@ -79,17 +84,17 @@ def split_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def _parts(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:
-    """Cut a file before each of `_HEADS`. Yield the parts, each with whether it starts with a message."""
-    buffer, searched, is_message = bytearray(), 0, False
-    for chunk in chunks:
-        buffer += chunk
-        start = 0
-        for head in _heads(buffer, searched):
+    """Cut a file before each header and trailer. Yield the parts, each with whether it is a message."""
+    buffer, searched, is_message, boundaries = bytearray(), 0, False, Boundaries()
+    for chunk in chain(chunks, [None]):
+        buffer += chunk or b""
+        start, stop = 0, len(buffer) if chunk is None else max(searched, len(buffer) - LOOKAHEAD_BYTES)
+        for head in _heads(buffer, searched, stop, boundaries):
             yield bytes(buffer[start:head]), is_message
             start, is_message = head, buffer.startswith(b"MSH", head)
         del buffer[:start]
-        searched = max(0, len(buffer) - _HEAD_BYTES + 1)
-        if len(buffer) > ATTACHED_BYTES_MAX:
+        searched = stop - start
+        if searched > ATTACHED_BYTES_MAX:
             raise DocumentTooLargeError(
                 f"found a message of more than {ATTACHED_BYTES_MAX} bytes, which is the limit for `split`"
             )
@@ -101,24 +106,17 @@ def _strip_framing(message: bytes) -> bytes:
     return before_frame_end(message.removesuffix(BYTE_ORDER_MARK))
 
 
-def _heads(data: bytes | bytearray, start: int) -> Iterator[int]:
-    """Yield the offsets, from `start` on, of the lines that begin with one of `_HEADS`."""
-    for low in range(start, len(data), BLOCK_BYTES):
-        high = low + BLOCK_BYTES
+def _heads(data: bytes | bytearray, start: int, stop: int, boundaries: Boundaries) -> Iterator[int]:
+    """Yield the offsets of the headers and trailers that begin between `start` and `stop`."""
+    for low in range(start, stop, BLOCK_BYTES):
+        high = min(low + BLOCK_BYTES, stop)
         if low and all(data.find(terminator[-1:], low - 1, high) < 0 for terminator in _BEFORE_HEAD):
             continue  # in the middle of an attachment
         offsets = []
-        for name in _HEADS:
+        for name in NAMES:
             at = data.find(name, low, high + 2)
             while at >= 0:
-                if _is_head(data, at):
+                if at == 0 or data.endswith(_BEFORE_HEAD, 0, at):
                     offsets.append(at)
                 at = data.find(name, at + 1, high + 2)
-        yield from sorted(offsets)
-
-
-def _is_head(data: bytes | bytearray, at: int) -> bool:
-    separator = data[at + 3 : at + _HEAD_BYTES]
-    if not separator or separator.isalnum() or separator in b"\r\n":
-        return False
-    return at == 0 or data.endswith(_BEFORE_HEAD, 0, at)
+        yield from (at for at in sorted(offsets) if boundaries.accept(data, at))

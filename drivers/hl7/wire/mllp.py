@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
+from drivers.hl7.wire.boundaries import is_message_header
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.session import Address
 
@@ -16,6 +17,7 @@ _LAST_TWO: Final = END + LAST
 # Limit (HL7): Bytes outside of an MLLP frame.
 # Beyond: The connection is closed.
 NOISE_BYTES_MAX: Final = 4096
+_NOISE_SAMPLE_BYTES: Final = 512
 LAST_BYTE_NS: Final = 500_000_000  # wait for the final CR, which some senders omit
 STALL_NS: Final = 60_000_000_000  # how long an incomplete message may stall before its connection is closed
 _FRAME: Final = "expected MLLP framing: 0B before each message and 1C 0D after it (hexadecimal)"
@@ -33,6 +35,7 @@ They would otherwise wait for an acknowledgement forever.
 _BETWEEN: Final = b"\x00\t\n\r \x1c"  # harmless bytes that may occur between messages
 _AFTER_END: Final = b"\r\n\x0b"
 _FRAME_END: Final = re.compile(rb"\x1c(?=[\r\n\x0b]|\Z)")
+_RESTARTS_CHECKED: Final = 1000  # per frame; bounds the time on the event loop
 LARGE_BYTES: Final = 256 << 10  # from this size on, the growth of an unfinished message is reported
 
 
@@ -54,6 +57,7 @@ class MllpSession:
         self.queued_bytes = 0  # bytes not yet handed to the transport
         self._on_growth: Final = on_growth
         self.noise_bytes = 0  # bytes received outside of messages
+        self.noise_sample = b""  # the first of those bytes since the owner last cleared this
         self.unfinished = 0  # messages that were interrupted by the start of a new one
         self.is_broken = False  # the peer violated the protocol
         self.is_reading = True  # False while reading is paused, when a stall is not the peer's fault
@@ -166,6 +170,7 @@ class MllpSession:
         before = bytes(self._buffer if start < 0 else self._buffer[:start])
         noise = len(before.translate(None, _BETWEEN))
         if noise:
+            self.noise_sample = (self.noise_sample + before)[:_NOISE_SAMPLE_BYTES]
             for pattern, problem in _UNFRAMED:
                 if pattern.match(before.lstrip(_BETWEEN)):
                     raise self._broken(problem)
@@ -188,8 +193,12 @@ class MllpSession:
         self._is_inside, self._searched = False, 0
         if START not in message:
             return message
-        unfinished, restart, complete = message.rpartition(START + b"MSH")
-        if restart:
-            self.unfinished += 1 + unfinished.count(START + b"MSH")
-            return b"MSH" + complete
+        # Word processors write this byte for a line break, so it starts a message only before a real header.
+        at = len(message)
+        for _ in range(_RESTARTS_CHECKED):
+            if (at := message.rfind(START + b"MSH", 0, at)) < 0:
+                break
+            if is_message_header(message, at + 1):
+                self.unfinished += 1 + message.count(message[at : at + 5], 0, at)
+                return message[at + 1 :]
         return message

@@ -90,8 +90,14 @@ CA, AE, AR = (ack(message(1), code) for code in ("CA", "AE", "AR"))
         (message(1), 200, b"OK", "none", None),
         (message(1), 401, AR, "auto", LinkError("check the login")),
         (message(1), 503, AR, "auto", LinkError("503")),
+        (message(1), 200, b"\xef\xbb\xbf \t" + CA, "auto", None),
+        (message(1), 200, b" " + CA + b"\n  " + AE, "auto", "the receiver responded with AE"),
+        (SILENT, 200, b"OK\n", "auto", None),
+        (SILENT, 200, gzip.compress(b'{"status": "accepted"}'), "auto", None),
+        (SILENT, 200, b'{"success": false}', "auto", LinkError("not an acknowledgement")),
+        (message(1), 200, b"OK", "auto", LinkError("without an acknowledgement")),
     ],
-    ids=range(23),
+    ids=range(29),
 )
 def test_outcomes(data: bytes, status: int, body: bytes, mode: str, expected: object) -> None:
     (result,), _ = send(lambda _body: (status, body), data, ack_mode=mode)

@@ -30,6 +30,9 @@ from tests.timeouts import scaled_timeout
 
 PIECES = [
     b"MSH|",
+    b"MSH|^~\\&|",
+    b"MSH-2",
+    b"x" * 1020,
     b"MSH",
     b"BTS|",
     b"PID|",
@@ -43,19 +46,12 @@ PIECES = [
     b"x" * 9,
 ]
 FILES = st.lists(st.sampled_from(PIECES), max_size=25).map(b"".join)
-HEAD = re.compile(rb"(?:\A|(?<=[\r\n\x0b])|(?<=\xef\xbb\xbf))(?:MSH|BTS)(?=[^A-Za-z0-9\r\n])")
 
 
 @settings(max_examples=150)
 @given(FILES, st.integers(1, 9), st.integers(1, 9))
 def test_block_boundaries_change_nothing(data: bytes, block: int, chunk: int) -> None:
-    heads = [match.start() for match in HEAD.finditer(data)]
-    parts = [data[start:end] for start, end in zip(heads, [*heads[1:], None], strict=False)]
-    messages = [
-        re.split(rb"\x1c(?=[\r\n\x0b]|\Z)", part.removesuffix(blocks.BYTE_ORDER_MARK))[0]
-        for part in parts
-        if part[:3] == b"MSH"
-    ]
+    messages = batches.split(data)
     full_message = b"MSH|\r" + data
     with pytest.MonkeyPatch.context() as patch:
         for module in (blocks, batches):

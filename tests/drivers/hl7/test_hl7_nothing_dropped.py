@@ -7,7 +7,9 @@ import asyncio
 import pytest
 
 from drivers.hl7.frames import inspect
-from drivers.hl7.wire.batches import split_chunks
+from drivers.hl7.validation import validate
+from drivers.hl7.wire.batches import split, split_chunks
+from drivers.hl7.wire.mllp import MllpSession, frame_message
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.http_rig import ack, running_source
 from tests.drivers.hl7.receivers import destination, message, outgoing, receiving
@@ -39,6 +41,46 @@ def test_framing_and_batch_segments_are_not_content() -> None:
     assert list(split_chunks([b"08:00 received\n", FRAMED])) == [message(1), message(2)]
 
 
+TEXTS = [b"MSH-2: LOST", b"MSH (alpha)", b"FHS 140 bpm", b"BHS: group A", b"BHS(+/-)", b"BTS guideline"]
+
+
+def messages_of(data: bytes) -> list[bytes]:
+    """Split as a frame, a whole file and a streamed file, which must agree."""
+    inspected = [item.message for item in inspect(data, accepts_queries=False, character_set=None)]
+    assert inspected == split(data) == list(split_chunks([data[:70], data[70:]]))
+    return inspected
+
+
+@pytest.mark.parametrize("line_break", [b"\n", b"\r", b"\r\n", b"\x0b"])
+def test_report_lines_are_not_headers_or_trailers(line_break: bytes) -> None:
+    for text in [*TEXTS, b"MSH", b"BHS", b"BTS"]:
+        for rest in (b"||||||F\r", b"||||||F\r" + RESULT, b"\r"):
+            report = message(1) + b"OBX|1|TX|||Result:" + line_break + text + rest
+            assert messages_of(report) == [report]
+            assert messages_of(report + message(2)) == [report, message(2)]
+            assert MllpSession(size_max=1000).receive(frame_message(report), 0) == [report]
+
+
+@pytest.mark.parametrize("text", TEXTS)
+def test_validation_reports_a_line_of_text(text: bytes) -> None:
+    verdict = validate(message(1) + b"OBX|1|TX|||Result:\r" + text + b"\r" + RESULT)
+    (finding,) = (finding for finding in verdict.findings if finding.line > 2)
+    assert "for a line break" in finding.expected
+
+
+def test_real_boundaries_are_still_found() -> None:
+    first, other = message(1), message(2).replace(b"|", b"#").replace(b"^", b"*")
+    assert messages_of(first + other) == [first, other]
+    assert messages_of(b"BHS#^~\\&\r" + first + b"BTS#1\r") == [first]
+    for trailer in (b"BTS", b"BTS\rFTS\r", b"BTS|\r"):
+        assert messages_of(b"BHS|^~\\&\r" + first + trailer) == [first]
+    assert messages_of(first[:-1] + b"\nBTS|1\n") == [first[:-1] + b"\n"]
+    for before in (first, first + b"\n", first[:-1] + b"\n"):
+        broken = message(2).replace(b"^~\\&", b"")
+        assert split(before + broken) == [before, broken]
+        assert MllpSession(size_max=1000).receive(b"\x0b" + before + frame_message(broken), 0) == [broken]
+
+
 def send(response: bytes, data: bytes, **keys: object) -> str | None:
     async def behave(caller, _message) -> None:
         caller.writer.write(response)
@@ -59,7 +101,30 @@ def test_a_rejection_that_arrives_with_the_commit_acknowledgement(mode: str, cap
     assert ("ignoring a rejection" in caplog.text) == (mode == "commit")
 
 
-@pytest.mark.parametrize("response", [b"<html>Please log in", b"\x0berror\x1c\r"])
+@pytest.mark.parametrize(
+    "response",
+    [
+        b"<html>Please log in",
+        b"\x0berror\x1c\r",
+        b"\x0b\x15\x1c\r",
+        b"\x15",
+        b"NOT OK",
+        b"\x0bMSA|AE|C1\x1c\r",
+    ],
+)
 def test_an_unreadable_response_is_not_silence(response: bytes) -> None:
     with pytest.raises(LinkError, match="not an acknowledgement"):
         send(response, message(1, accept="ER", application="ER"))
+
+
+@pytest.mark.parametrize(
+    "response", [frame_message(b"\x06"), b"\x06", b"OK\r\n", frame_message(b"MSA|AA|C1")]
+)
+def test_a_receipt_counts_only_if_no_acknowledgement_is_due(response: bytes) -> None:
+    assert send(response, message(1, accept="NE", application="NE")) is None
+    with pytest.raises(LinkError, match="before the acknowledgement"):
+        send(response, message(1))
+
+
+def test_white_space_before_an_acknowledgement() -> None:
+    assert send(frame_message(b"\r\n " + ack(message(1))), message(1)) is None
