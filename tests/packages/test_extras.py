@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import subprocess
 import sys
 import tomllib
 from importlib.metadata import distribution
@@ -106,3 +107,11 @@ def test_extra_all_includes_every_extra_and_the_manual_lists_them():
     (everything,) = PROJECT["optional-dependencies"]["all"]
     assert Requirement(everything).extras == set(EXTRAS)
     assert re.findall(r"(?m)^\| extra `([\w-]+)`", (ROOT / "docs/appliance.md").read_text()) == list(EXTRAS)
+
+
+@pytest.mark.parametrize("python", ["3.11", "3.13"])
+def test_package_gets_one_version_of_every_library_of_the_extras(python: str) -> None:
+    command = [sys.executable, ROOT / "script/components", "lock", "all", python]
+    locked = re.findall(r"(?m)^(\S+)==", subprocess.check_output(command, text=True))
+    assert len(locked) == len(set(locked))
+    assert {Requirement(need).name for needs in EXTRAS.values() for need in needs} <= set(locked)
