@@ -286,6 +286,12 @@ class Hl7Documents:
         """Check a text for a field that holds a number or a time. See `EditableKind.check_text`."""
         edit_paths.check_text(path, text)
 
+    def all_occurrences(
+        self, condition: edit_paths.Path, targets: Sequence[edit_paths.Path], *, has_each: bool
+    ) -> edit_paths.Path | None:
+        """Widen a condition to the segments that a step changes. See `RepeatingKind.all_occurrences`."""
+        return edit_paths.all_occurrences(condition, targets, has_each=has_each)
+
     def text_warning(self, text: str) -> tuple[str, str] | None:
         """Warn about delimiters in a text. See `EscapingKind.text_warning`."""
         return edit_paths.text_warning(text)

@@ -5,7 +5,7 @@ All methods raise `ValueError` with a message for users. It names field paths, n
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, Final, Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
 _CHUNK_BYTES: Final = 256 << 10
@@ -140,4 +140,24 @@ class ConditionCheckingKind(Protocol):
 
     def check_condition(self, path: EditPath, patterns: Sequence[str]) -> None:
         """Check that each pattern of a `when` can match a value of this field."""
+        ...
+
+
+@runtime_checkable
+class RepeatingKind(Protocol):
+    """An `EditableKind` in which a path without an index means the first of several occurrences."""
+
+    def all_occurrences(
+        self, condition: EditPath, targets: Sequence[EditPath], *, has_each: bool
+    ) -> EditPath | None:
+        """Return the path of the values that must agree on a condition, if the targets span them."""
+        ...
+
+
+@runtime_checkable
+class TypedKind(Protocol):
+    """An `EditableKind` in which a step can be limited to one type of content."""
+
+    def under_conditions(self, path: EditPath, conditions: Collection[str]) -> EditPath:
+        """Return a path as it applies in a step whose `when` has these paths."""
         ...

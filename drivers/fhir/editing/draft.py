@@ -80,10 +80,14 @@ class FhirDraft:
 
     def scopes(self, path: Path) -> Sequence[Node]:
         """Return the elements at a path. A list without an index stands for its items."""
+        if not path.has_type_condition:
+            self._check_bundle(path, None, is_search=True)
         return self._find(self._root, paired(path.steps))
 
     def texts(self, path: Path, scope: Node | None) -> Sequence[str]:
         """Return the values at a path. A wildcard gives an empty text for each item without a value."""
+        if not path.has_type_condition:
+            self._check_bundle(path, scope)
         count = shared_steps(path, path)
         texts = [
             self._text(item, paired(path.steps[count:]))
@@ -93,6 +97,7 @@ class FhirDraft:
 
     def set(self, path: Path, text: str, scope: Node | None) -> None:
         """Set the value of a primitive, and keep its extensions. An empty text removes the value."""
+        self._check_bundle(path, scope, is_search=not text)
         start, steps = self._start(path, scope), paired(path.steps)
         for node in self._create(start, steps) if text else self._find(start, steps):
             _check_single(node, steps)
@@ -102,6 +107,8 @@ class FhirDraft:
 
     def copy(self, target: Path, source: Path, scope: Node | None) -> None:
         """Copy an element or a list, with extensions. A wildcard in both paths means the same item."""
+        self._check_bundle(target, scope)
+        self._check_bundle(source, scope)
         count = shared_steps(target, source)
         pairs = [(self._start(target, scope), self._start(source, scope))]
         if count:
@@ -123,7 +130,7 @@ class FhirDraft:
     def remove(self, path: Path, scope: Node | None) -> None:
         """Remove elements with their extensions."""
         start, steps = self._start(path, scope), paired(path.steps)
-        _check_bundle(start, steps)
+        self._check_bundle(path, scope, is_search=True)
         self._remove(start, steps)
         if steps and steps[-1].index is None:  # `value` stands for all types of `value[x]`
             for parent in self._find(start, steps[:-1]):
@@ -133,7 +140,7 @@ class FhirDraft:
     def transform(self, path: Path, function: Callable[[str], str], scope: Node | None) -> None:
         """Change the values at a path, as `set` does."""
         start, steps = self._start(path, scope), paired(path.steps)
-        _check_bundle(start, steps)
+        self._check_bundle(path, scope, is_search=True)
         for node in self._find(start, steps):
             _check_single(node, steps)
             if text := node.element.text():
@@ -164,6 +171,30 @@ class FhirDraft:
 
     def _start(self, path: Path, scope: Node | None) -> Node:
         return scope if path.is_relative and scope is not None else self._root
+
+    def _check_bundle(self, path: Path, scope: Node | None, *, is_search: bool = False) -> None:
+        """Raise ValueError if a path may be meant for the resources in a Bundle, which it would miss.
+
+        `is_search` is true for a step that does nothing if the element is absent.
+        """
+        start = self._start(path, scope)
+        if start.type.path != "Bundle" or not path.steps:
+            return
+        first = paired(path.steps)[0]
+        if first.name in {TYPE, "entry"}:
+            return
+        if first.name not in start.type.keys:
+            raise ValueError(
+                f"found a Bundle, expected a type with the element {first.name}: start the path with "
+                f"entry[*].resource, or limit the step with `when` and {TYPE}"
+            )
+        if start is not self._root or path.has_type_condition or not (is_search or first.index is not None):
+            return
+        if self._find(start, paired(("entry", ALL, "resource", first.name))):
+            raise ValueError(
+                f"found a Bundle whose resources have {first.name} too, expected a path that starts with "
+                f"entry[*].resource, or `when: {{{TYPE}: Bundle}}` for that of the Bundle itself"
+            )
 
     def _reserve(self, start: Node, steps: Steps) -> None:
         if appending := appending_steps(steps):
@@ -316,15 +347,6 @@ def _is_empty(node: Node) -> bool:
             "meaning of the resource, so only a step that names it can remove it"
         )
     return not names or (node.name == "extension" and names <= _EXTENSION_HEAD)
-
-
-def _check_bundle(start: Node, steps: Sequence[Step]) -> None:
-    """Raise ValueError if a path is meant for the resources in a Bundle, which it would silently miss."""
-    if start.type.path == "Bundle" and steps and steps[0].name not in start.type.keys:
-        raise ValueError(
-            f"found a Bundle, expected a type with the element {steps[0].name}: start the path with "
-            f"entry[*].resource, or limit the step with `when` and {TYPE}"
-        )
 
 
 def _check_index(node: Node, step: Step) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from difflib import get_close_matches
 from functools import lru_cache
 from typing import NamedTuple
@@ -34,6 +34,11 @@ def compile_path(text: str, use: PathUse, each: str) -> Path:
     if next(search.types(path), None) is None:
         raise ValueError(f"found {text!r}, expected {search.expected()}")
     return path
+
+
+def under_conditions(path: Path, conditions: Collection[str]) -> Path:
+    """Mark the path of a step that selects the type of the document."""
+    return path._replace(has_type_condition=TYPE in conditions)
 
 
 def check_text(path: Path, text: str) -> None:

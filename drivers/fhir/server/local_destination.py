@@ -21,6 +21,7 @@ from drivers.fhir.definitions.resource import (
     read_json,
 )
 from drivers.fhir.resource_types import RESOURCE_TYPES
+from drivers.fhir.rest.outgoing_validation import OutgoingValidator
 from drivers.fhir.rest.resources import business_query
 from drivers.fhir.server.local_state import complete_locally
 from drivers.fhir.server.queries import InvalidSearchError, read_query
@@ -61,6 +62,7 @@ class LocalStoreDestination:
         self._folder = Path("state") / "fhir"
         self._store: ResourceStore | None = None
         self._studies: Final = StudyBatcher(self._store_bytes, self._thread.run)
+        self._validator: Final = OutgoingValidator((), (), refuses=True, thread=self._thread)
 
     def set_state_dir(self, state: Path) -> None:
         """Set the state directory. See `KeepsFiles.set_state_dir`."""
@@ -73,6 +75,11 @@ class LocalStoreDestination:
         data, origin = document.document.data, document.origin or document.id
         if data is None:
             data = await self._thread.run(lambda: b"".join(document.chunks()))
+        if document.original_digest:  # the source's validation does not cover the result of an edit
+            invalid = await self._validator.check(document.id, data)
+            self._validator.mark_done(document.id)
+            if invalid is not None:
+                return f"invalid after the edit, {invalid.reason}"
         if (bundle := study_bundle(data)) is not None:
             return await self._studies.send(bundle, data, origin)
         return await self._store_bytes(data, [origin])

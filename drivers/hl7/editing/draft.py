@@ -65,7 +65,7 @@ class Hl7Draft:
     def texts(self, path: Path, scope: Place | None) -> Sequence[str]:
         """Return the values at a path. As in routes, invalid bytes become replacement characters.
 
-        A wildcard gives an empty text for each segment without a value. If the first value is empty but
+        A wildcard gives an empty text for each occurrence without a value. If the first value is empty but
         later ones are not, the text is everything at the path, so that the field does not count as empty.
         """
         tree = self._tree
@@ -78,8 +78,7 @@ class Hl7Draft:
         codec = tree.coding.codec
         texts = []
         for position in tree.find_segments(path, scope):
-            places = tree.find(path, position, scope)
-            values = [self._compared(path, place) for place in places] or [b""]
+            values = self._compared_values(path, position, scope) or [b""]
             texts += [unescape(value.decode(codec, "replace"), tree.delimiters, codec) for value in values]
         return texts if ALL in {path.occurrence, path.repetition} else list(filter(None, texts))
 
@@ -114,7 +113,10 @@ class Hl7Draft:
     def remove(self, path: Path, scope: Place | None) -> None:
         """Remove segments and repetitions. Fields and components become empty, so later ones do not move."""
         for place in self._find_to_write(path, scope):
-            if place.depth in {SEGMENT, REPETITION}:
+            if place.depth == SEGMENT:
+                self._tree.remove_segment(path, place.position)
+                self._is_changed = True
+            elif place.depth == REPETITION:
                 place.parts[place.at] = None
                 self._is_changed = True
             else:
@@ -156,6 +158,7 @@ class Hl7Draft:
 
     def finish(self) -> Content:
         """Return the edited message, or the original content if nothing has changed."""
+        self._tree.check_groups()
         for path, position in self._typed:
             if error := self._type_error(path, position):
                 raise ValueError(
@@ -174,6 +177,17 @@ class Hl7Draft:
             type_ = tree.text_at(place.position, 2) if field == ("OBX", 5) else ""
             depth = REPETITION if field == ("NTE", 3) else _TEXT_DEPTHS.get(type_, depth)
         return tree.first_value(place, depth)
+
+    def _compared_values(self, path: Path, position: int, scope: Place | None) -> list[bytes]:
+        """Return the values in one segment, with an empty one for a repetition that lacks the component."""
+        tree = self._tree
+        if path.repetition != ALL or not path.component:
+            return [self._compared(path, place) for place in tree.find(path, position, scope)]
+        part = path._replace(repetition=0, is_in_repetition=True)
+        return [
+            b"".join(self._compared_values(part, position, repetition))
+            for repetition in tree.find(path._replace(component=0, subcomponent=0), position, None)
+        ]
 
     def _compared(self, path: Path, place: Place) -> bytes:
         """Return the bytes that a condition compares."""
@@ -207,6 +221,8 @@ class Hl7Draft:
 
     def _segments_to_write(self, path: Path, scope: Place | None, *, is_required: bool) -> Sequence[int]:
         positions = self._tree.find_segments(path, scope)
+        if scope is None and path.field and not path.occurrence:
+            self._tree.check_one_patient(path.segment)
         if not positions and is_required and path.occurrence != ALL:
             name = f"{path.segment}[{path.occurrence}]" if path.occurrence else path.segment
             raise ValueError(
@@ -246,7 +262,13 @@ class Hl7Draft:
                 )
             ]
         data = self._copied(source, context, target.depth)
-        return [(place, data) for place in tree.find(target, position, scope, creates=bool(data))]
+        places = tree.find(target, position, scope, creates=bool(data))
+        if not data and any(map(tree.read, places)) and not tree.find_segments(source, context):
+            raise ValueError(
+                f"found no {source.segment} segment, expected one, because the copy would erase a value: "
+                f'to keep the value, add `when: {{{source.text}: "*"}}`'
+            )
+        return [(place, data) for place in places]
 
     def _copied(self, source: Path, scope: Place | None, depth: int) -> bytes:
         """Return the bytes of the source for a target at this depth.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
@@ -48,6 +49,23 @@ def compile_path(text: str, use: PathUse, each: str) -> Path:
         path = path._replace(depth=depth, is_in_segment=True, is_in_repetition=is_in_repetition)
     _check_use(path, use)
     return path
+
+
+def all_occurrences(condition: Path, targets: Sequence[Path], *, has_each: bool) -> Path | None:
+    """Widen the path of a condition for `RepeatingKind.all_occurrences`."""
+    result, is_needed = condition, False
+    for target in targets:
+        is_same = target.segment == condition.segment
+        is_all = target.occurrence == ALL or not (target.occurrence or target.field)
+        is_open = condition.occurrence == 0 or (
+            condition.occurrence == ALL and (is_same or target.occurrence == ALL)
+        )
+        if is_all and is_open and not has_each and condition.segment != "MSH":
+            result, is_needed = result._replace(occurrence=ALL), True
+        is_same_field = is_same and target.field == condition.field and not condition.is_in_repetition
+        if is_same_field and target.repetition == ALL and not condition.repetition:
+            result, is_needed = result._replace(repetition=ALL, depth=max(result.depth, REPETITION)), True
+    return result if is_needed else None
 
 
 def check_text(path: Path, text: str) -> None:

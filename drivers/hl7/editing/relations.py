@@ -14,7 +14,21 @@ from drivers.hl7.wire.definitions import SEGMENTS
 _PATIENT: Final = "PID"
 _ORDER: Final = ("ORC", "OBR")
 _ATTACHED: Final = frozenset({"NTE", "PRT", "ROL", "CTD"})  # these annotate the preceding segment
-_CONTINUED: Final = frozenset({"PD1", "PV2", "TCD", "SID", "IN2", "IN3"})  # may precede the annotations
+# Segments that may precede the annotations, with the segments that they extend.
+_EXTENDED: Final = {
+    "PD1": ("PID",),
+    "PV2": ("PV1",),
+    "TCD": ("OBX", "OBR"),
+    "SID": ("OBX",),
+    "IN2": ("IN1",),
+    "IN3": ("IN1",),
+    "TQ2": ("TQ1",),
+}
+CONTINUATION: Final = "ADD"  # holds the rest of the preceding segment
+# Annotations after these segments belong to the enclosing group.
+_NEVER_ANNOTATED: Final = frozenset({"SFT", "UAC", "EVN", "MSA", "ERR", "ARV", "TQ1", "RXR"})
+_OUTSIDE_ORDERS: Final = frozenset({"MSH", "PID", "NK1", "PV1"})
+_MAJOR: Final = frozenset({_PATIENT, *_ORDER, "SPM"})
 
 
 class AmbiguousError(Exception):
@@ -60,7 +74,7 @@ class Relations:
         self._custom: Final[dict[tuple[_Group, str], list[int]]] = {}  # by possible group and name
         for position, name in enumerate(names):
             self._positions.setdefault(name, []).append(position)
-        skipped = _ATTACHED | _CONTINUED
+        skipped = {*_ATTACHED, *_EXTENDED, *_NEVER_ANNOTATED, CONTINUATION}
         self._annotated: Final = [
             at for at, name in enumerate(names) if name in SEGMENTS and name not in skipped
         ]
@@ -76,9 +90,13 @@ class Relations:
         if name not in self._positions:
             return ()
         if name in _ATTACHED:
-            index = bisect_right(self._annotated, at)
-            stop = self._annotated[index] if index < len(self._annotated) else len(self._names)
-            return self._between(name, at + 1, stop)
+            return self._between(name, at + 1, self._annotations_stop(at))
+        if self._names[at] in _ATTACHED and name in {"OBX", *_ORDER}:
+            at = self._annotated[bisect_right(self._annotated, at) - 1]
+            if self._names[at] == name:
+                return (at,)
+            if name == "OBX" or self._names[at] in _OUTSIDE_ORDERS:
+                return ()
         first, *others = (
             self._seen_from(group, name, at, is_removed=is_removed, is_prefix=is_prefix)
             for group in self._owners[at]
@@ -86,6 +104,49 @@ class Relations:
         if any(other != first for other in others):
             raise AmbiguousError
         return first
+
+    def parts(self, at: int) -> Iterator[int]:
+        """Yield the positions of the segments that only describe the standard segment `at`."""
+        own = self._names[at]
+        if own in _ATTACHED or own in _EXTENDED or own == CONTINUATION:
+            return
+        for position in range(at + 1, self._annotations_stop(at)):
+            name = self._names[position]
+            if name == own:
+                break
+            if own in _EXTENDED.get(name, ()) or (name in _ATTACHED and own not in _NEVER_ANNOTATED):
+                yield position
+        group = self._owners[at][0]
+        if own == group.structure.leaders[-1] and own not in {_PATIENT, "ORC"}:
+            for position in range(at + 1, group.stop):
+                name = self._names[position]
+                if name and name not in SEGMENTS and group in self._owners[position][-1].outwards():
+                    yield position
+
+    def dependants(self, at: int, *, others_remain: bool) -> Iterator[int]:
+        """Yield the positions of the segments that would pass to another group without the segment `at`.
+
+        `others_remain` is whether the message keeps segments with the same name.
+        """
+        own, group = self._names[at], self._owners[at][0]
+        if not others_remain and (own == "ORC" or (own == _PATIENT and len(self._positions[own]) == 1)):
+            return
+        if own == "OBR" and (self._is_unplaced(own) or not self._irregular.isdisjoint((own, "OBX"))):
+            for position in range(at + 1, len(self._names)):
+                if self._names[position] in {_PATIENT, own}:
+                    break
+                if self._names[position] in {"OBX", "SPM"}:
+                    yield position
+        if own == group.structure.leaders[-1]:
+            includes_custom = others_remain and own in _MAJOR
+            for position in range(group.start, group.stop):
+                name = self._names[position]
+                if name in group.structure.names or (includes_custom and name and name not in SEGMENTS):
+                    yield position
+
+    def _annotations_stop(self, at: int) -> int:
+        index = bisect_right(self._annotated, at)
+        return self._annotated[index] if index < len(self._annotated) else len(self._names)
 
     def _seen_from(
         self, group: _Group, name: str, at: int, *, is_removed: bool, is_prefix: bool

@@ -9,8 +9,9 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from drivers.hl7.editing.coding import declared_coding
 from drivers.hl7.editing.lines import split_lines
 from drivers.hl7.editing.paths import ALL, FIELD, REPETITION, SEGMENT, SUBCOMPONENT, Path
-from drivers.hl7.editing.relations import AmbiguousError, Relations
+from drivers.hl7.editing.relations import CONTINUATION, AmbiguousError, Relations
 from drivers.hl7.editing.structures import structure_of
+from drivers.hl7.wire.definitions import SEGMENTS
 
 # Limit (HL7): Segments, fields, repetitions and components that the edit of one message splits or visits.
 # Beyond: The message is dead-lettered.
@@ -44,6 +45,7 @@ class Tree:
         self._positions: Final[dict[str, list[int]]] = {}
         self._prefixed: Final[dict[str, set[str]]] = {}
         self._relations: Relations | None = None
+        self._removed: Final[list[int]] = []  # the standard segments that steps have named
         self._has_returns: Final = b"\r" in data
         self._budget = PARTS_MAX
 
@@ -115,17 +117,55 @@ class Tree:
         return b"".join(components[component : component + 1]).strip().decode("latin-1")
 
     def check_complete(self, path: Path, position: int) -> None:
-        """Raise ValueError if the path's field may continue on a following line that is not a segment."""
-        after = position + 1
+        """Raise ValueError if the path's field may continue in an ADD segment, or after a line break."""
+        after, name = position + 1, self.names[position]
         is_after_line_feed = after in self._doubtful and self._ends[position] == b"\n"
-        if self.names[after : after + 1] != [""] and not (is_after_line_feed and self._has_returns):
+        if self.names[after : after + 1] == [""] or (is_after_line_feed and self._has_returns):
+            reason = (
+                f"found no segment name at the start of segment {position + 2}, expected one: the sender "
+                f"must escape line breaks, because this line may be the rest of {name}"
+            )
+        elif path.depth > SEGMENT and self._is_continued(position) and self.segments[after] is not None:
+            reason = f"found the rest of {name} in an {CONTINUATION} segment, expected a complete {name}"
+        else:
             return
         count = len(self.children(Place(position, self.segments, position, SEGMENT)))
         if path.depth == SEGMENT or path.field - (position == 0) >= count - 1:
+            raise ValueError(reason)
+
+    def check_one_patient(self, name: str) -> None:
+        """Raise ValueError if a path without an index would miss the segment of another patient."""
+        if (count := len(self._present("PID"))) > 1 and len(self._present(name)) > 1:
             raise ValueError(
-                f"found no segment name at the start of segment {position + 2}, expected one: the sender "
-                f"must escape line breaks, because this line may be the rest of {self.names[position]}"
+                f"found {count} patients, expected one: use `each: {name}` for all {name} segments, or "
+                f"{name}[1] for the first"
             )
+
+    def remove_segment(self, path: Path, position: int) -> None:
+        """Remove a segment with its continuations, its notes and the other segments that describe it."""
+        positions = [position]
+        if self.names[position] in SEGMENTS:
+            self._removed.append(position)
+            positions += self._groups().parts(position)
+        for first in positions:
+            at = first
+            while self.segments[at] is not None:
+                self.check_complete(path, at)
+                self.segments[at] = None
+                at += self._is_continued(at)
+
+    def check_groups(self) -> None:
+        """Raise ValueError if a segment has been removed without the rest of its group."""
+        names = self.names
+        remaining = {name for name in {names[at] for at in self._removed} if self._present(name)}
+        for position in self._removed:
+            own = names[position]
+            for at in self._groups().dependants(position, others_remain=own in remaining):
+                if self.segments[at] is not None:
+                    raise ValueError(
+                        f"found {names[at]} (segment {at + 1}) without its {own} after the last step, "
+                        f"expected both or neither: remove {names[at]} too, or it would join another group"
+                    )
 
     def pieces(self) -> Iterator[bytes]:
         """Yield the bytes of the message. Raises ValueError if it could not be sent in one MLLP frame."""
@@ -144,6 +184,18 @@ class Tree:
     def join_segments(self) -> None:
         """Undo all splitting, before the character set changes."""
         self.segments[:] = [item and self._join(item, SEGMENT) for item in self.segments]
+
+    def _is_continued(self, position: int) -> bool:
+        return self.names[position + 1 : position + 2] == [CONTINUATION]
+
+    def _present(self, name: str) -> list[int]:
+        return [at for at in self._named(name) if self.segments[at] is not None]
+
+    def _groups(self) -> Relations:
+        if self._relations is None:
+            code, event = (self.text_at(0, 8, component) for component in (0, 1))
+            self._relations = Relations(self.names, structure_of(code, event))
+        return self._relations
 
     def _join(self, item: bytes | Parts, depth: int) -> bytes:
         if not isinstance(item, list):
@@ -204,14 +256,11 @@ class Tree:
 
     def _related(self, path: Path, position: int, *, is_all: bool) -> list[int]:
         """Return the path's segments that belong to the one at `position`. Raises ValueError if in doubt."""
-        if self._relations is None:
-            code, event = (self.text_at(0, 8, component) for component in (0, 1))
-            self._relations = Relations(self.names, structure_of(code, event))
         found: list[int] = []
         is_removed, is_prefix, own = path.depth == SEGMENT, "*" in path.segment, self.names[position]
         for name in self._matching(path.segment):
             try:
-                positions = self._relations.find(name, position, is_removed=is_removed, is_prefix=is_prefix)
+                positions = self._groups().find(name, position, is_removed=is_removed, is_prefix=is_prefix)
             except AmbiguousError:
                 raise ValueError(
                     f"found no way to tell which {path.segment} belongs to this {own} alone, expected the "

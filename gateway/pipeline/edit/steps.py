@@ -18,7 +18,9 @@ from gateway.core.document_editing import (
     EditableKind,
     EditPath,
     PathUse,
+    RepeatingKind,
     Scope,
+    TypedKind,
 )
 from gateway.core.document_envelope import ENVELOPE_PATHS, NO_ENVELOPE
 from gateway.core.document_paths import DocumentFilter
@@ -26,10 +28,15 @@ from gateway.core.errors import PathPart, Problem, StorageError, split_found_exp
 from gateway.core.pattern import Where
 from gateway.core.poison import isolated
 from gateway.core.regular_expression import RegularExpression, Template
+from gateway.pipeline.edit.consistency import misleading_steps
 
 # Limit (Documents): CPU time within which the `replace` steps of one document must finish.
 # Beyond: The document is dead-lettered.
 REPLACE_CPU_S_MAX: Final = 10.0
+_UNDECIDED: Final = (
+    "found several values of which only some match, expected all or none, because the step changes every "
+    "target: use `each` to decide for each target, or an index in the condition"
+)
 
 
 class InvalidEditError(ValueError):
@@ -68,10 +75,20 @@ class _Condition(NamedTuple):
     name: str  # the path as it is written
     path: EditPath
     where: Where
+    all_occurrences: EditPath = None  # see `RepeatingKind`
 
-    def holds(self, draft: Draft, scope: Scope) -> bool:
-        texts = draft.texts(self.path, scope) or ("",)
-        return any(self.where.matches({self.name: text} if text else {}) for text in texts)
+    def holds(self, draft: Draft, scope: Scope) -> bool | None:
+        """Return None if the condition holds for only some of the occurrences that the step changes."""
+        if (
+            self.all_occurrences is not None
+            and len(set(self._results(draft, self.all_occurrences, scope))) > 1
+        ):
+            return None
+        return any(self._results(draft, self.path, scope))
+
+    def _results(self, draft: Draft, path: EditPath, scope: Scope) -> Iterator[bool]:
+        texts = draft.texts(path, scope) or ("",)
+        return (self.where.matches({self.name: text} if text else {}) for text in texts)
 
 
 class _Step(NamedTuple):
@@ -125,11 +142,18 @@ def _apply_step(step: _Step, number: int, run: _Run) -> None:
     try:
         for scope in draft.scopes(step.each) if step.each_name else (None,):
             occurrence += 1
+            undecided = ""
             for condition in step.conditions:
                 title = f"when {condition.name}"
-                if not condition.holds(draft, scope):
+                holds = condition.holds(draft, scope)
+                if holds is None:
+                    undecided = title
+                elif not holds:
                     break
             else:
+                if undecided:
+                    title = undecided
+                    raise ValueError(_UNDECIDED)
                 for title, action in step.actions:  # noqa: B007 - the error message uses the title
                     action(run, scope)
     except ValueError as error:
@@ -144,7 +168,8 @@ def compile_edit(steps: Sequence[EditStep], kind: EditableKind, tables: LookupTa
     """
     compilers = [_StepCompiler(index, step, kind, tables) for index, step in enumerate(steps)]
     compiled = [compiler.compile() for compiler in compilers]
-    if problems := [problem for compiler in compilers for problem in compiler.problems]:
+    problems = [problem for compiler in compilers for problem in compiler.problems]
+    if problems := problems or list(misleading_steps(steps)):
         raise InvalidEditError(problems)
     return Edit(kind, compiled)
 
@@ -157,6 +182,7 @@ class _StepCompiler:
         self._step: Final = step
         self._kind: Final = kind
         self._tables: Final = tables
+        self._targets: Final[list[EditPath]] = []
         self.problems: Final = [
             Problem((index, *problem.path), problem.found, problem.expected) for problem in step.problems()
         ]
@@ -165,7 +191,7 @@ class _StepCompiler:
         step, each, conditions = self._step, None, []
         if step.each and not self.problems:
             with self._reporting("each"):
-                each = self._kind.edit_path(step.each, "each")
+                each = self._path(step.each, "each")
         if self.problems:  # the other paths depend on `each`
             return _Step("", None, None, (), ())
         envelope = None
@@ -181,7 +207,15 @@ class _StepCompiler:
                 if isinstance(kind, ConditionCheckingKind):
                     kind.check_condition(path, patterns)
                 conditions.append(_Condition(name, path, Where([(name, patterns)])))
-        return _Step(step.each, each, envelope, conditions, list(self._actions()))
+        actions = list(self._actions())
+        return _Step(step.each, each, envelope, list(map(self._widened, conditions)), actions)
+
+    def _widened(self, condition: _Condition) -> _Condition:
+        kind: object = self._kind
+        if not isinstance(kind, RepeatingKind):
+            return condition
+        path = kind.all_occurrences(condition.path, self._targets, has_each=bool(self._step.each))
+        return condition._replace(all_occurrences=path)
 
     def _actions(self) -> Iterator[tuple[str, _Action]]:
         step = self._step
@@ -235,7 +269,13 @@ class _StepCompiler:
                     )
 
     def _path(self, name: str, use: PathUse) -> EditPath:
-        return self._kind.edit_path(name, use, each=self._step.each)
+        path = self._kind.edit_path(name, use, each="" if use == "each" else self._step.each)
+        kind: object = self._kind
+        if isinstance(kind, TypedKind):
+            path = kind.under_conditions(path, self._step.when)
+        if use in {"write", "remove"}:
+            self._targets.append(path)
+        return path
 
     @contextmanager
     def _reporting(self, *path: PathPart) -> Iterator[None]:

@@ -156,6 +156,22 @@ def edited(request):
             patient(name=[{"text": "A"}, {"use": "old"}]),
             patient(),
         ),
+        (
+            [
+                {"each": "telecom", "when": {"gender": "male", "resourceType": "Patient"}, "remove": "."},
+                {"when": {"resourceType": "Bundle"}, "remove": "id"},
+            ],
+            {**bundle(patient(id="1")), "id": "2"},
+            bundle(patient(id="1")),
+        ),
+        (
+            [
+                {"when": {"gender": "male"}, "set": {"name[+].text": "B"}},
+                {"when": {"gender": "male"}, "set": {"name[-1].use": "old"}},
+            ],
+            named(text="A"),
+            named(text="A"),
+        ),
         ([{"remove": "deceased"}], patient(deceasedBoolean=False), patient()),
         (
             [{"remove": "entry[*].resource.value[x]"}],
@@ -212,6 +228,11 @@ def test_steps(edited, steps, before, after):
         ),
         ({"copy": {"name[0].text": "name[0].given"}}, named(given=["SECRET", "B"]), "found 2 values"),
         ({"remove": "telecom"}, bundle(patient()), "start the path with entry[*].resource"),
+        ({"each": "telecom", "remove": "."}, bundle(patient()), "start the path with"),
+        ({"set": {"telecom[*].use": "home"}}, bundle(patient()), "start the path with"),
+        ({"when": {"gender": "male"}, "remove": "entry"}, bundle(patient()), "start the path with"),
+        ({"each": "identifier", "remove": "."}, bundle(patient(identifier=[{"value": "SECRET"}])), "too"),
+        ({"remove": "id"}, bundle(patient(id="SECRET")), "whose resources have id too"),
         (
             {"remove": "modifierExtension[0].value[x]"},
             patient(modifierExtension=EXTRAS["extension"]),
@@ -233,6 +254,7 @@ def test_a_step_that_cannot_apply_says_why_without_content(edited, step, resourc
         ({"remove": "birthdate"}, "did you mean birthDate?"),
         ({"remove": "entry[*].resource.name[0].famly"}, "did you mean family?"),
         ({"when": {"resourceType": "patient"}, "remove": "name"}, "did you mean Patient?"),
+        ({"when": {"name[*].use": "old"}, "remove": "name[*].text"}, "would change all of them"),
         ({"remove": "Patient.name"}, "a path without Patient"),
         ({"remove": "name.family"}, "name[0] or name[*]"),
         ({"remove": "birthDate[0]"}, "without an index"),
@@ -247,6 +269,12 @@ def test_a_step_that_cannot_apply_says_why_without_content(edited, step, resourc
 def test_invalid_steps_are_found_without_a_resource(step, expected):
     with pytest.raises(InvalidEditError, match=re.escape(expected)):
         edit(b"", step)
+
+
+@pytest.mark.parametrize("limit", [{"when": {"gender": "male"}}, {"each": "telecom"}])
+def test_the_last_item_cannot_be_changed_after_an_append_that_may_be_skipped(limit):
+    with pytest.raises(InvalidEditError, match="existing item if step 1 appends none"):
+        edit(b"", {"set": {"name[+].text": "B"}, **limit}, {"set": {"name[-1].use": "old"}})
 
 
 def test_xml_keeps_comments_prefixes_quotes_and_indentation():

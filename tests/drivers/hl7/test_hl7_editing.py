@@ -46,7 +46,7 @@ def replace(path, pattern, text):
         ({"copy": {"PID-3.4": "MSH-5"}}, "PID|||1", "PID|||1^^^OLD&1.2.3&ISO"),
         ({"copy": {"PID-3.1.2": "PID-2"}}, "PID||a^^|1", "PID||a^^|1&a"),
         ({"copy": {"PID-3[*].3": "PID-3[*].1"}}, "PID|||a~b", "PID|||a^^a~b^^b"),
-        ({"copy": {"PID-2": "PV1-19"}}, "PID||a|b", "PID|||b"),
+        ({"copy": {"PID-2": "PV1-19"}}, "PID||a|b PV1", "PID|||b PV1"),
         ({"copy": {"PV1-19": "PID-18"}}, "PID", "PID"),
         ({"copy": {"OBX[*]-2": "OBX[*]-1"}}, "OBX|1 OBX|2", "OBX|1|1 OBX|2|2"),
         ({"copy": {"OBX[*]-2": "OBR-1"}}, "OBR|1 OBX OBR|2 OBX", "OBR|1 OBX||1 OBR|2 OBX||2"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.drivers.hl7.editing_rig import edit, message
@@ -53,7 +55,7 @@ def copy(each, source):
 )
 def test_copy_within_a_group(type_, each, source, segments):
     """`OBR>a` is a segment whose first field must become `a`."""
-    before = " ".join(f"{item.partition('>')[0]}|0" if ">" in item else item for item in segments.split())
+    before = re.sub(r">\w", "|0", segments).replace(">", "|")
     expected = typed(type_, segments.replace(">", "|"))
     assert edit(typed(type_, before), copy(each, source)) == expected
     assert edit(typed(type_, before), {"copy": {f"{each}[*]-1": f"{source}-1"}}) == expected
@@ -64,7 +66,7 @@ def test_copy_within_a_group(type_, each, source, segments):
     [
         ("ADT^A01", "IN1", ["IN2", "."], "PID IN1|a IN2|a IN1|x IN2|x", "PID IN1|a IN2|a"),
         ("ORU^R01", "SPM", "OBX", "OBR OBX|a SPM|x OBX|b", "OBR OBX|a SPM|x"),
-        ("ORU^R01", "OBX", ["NTE", "."], "OBR NTE|a OBX|x ZOB NTE|b OBX", "OBR NTE|a ZOB OBX"),
+        ("ORU^R01", "OBX", ["NTE", "."], "OBR NTE|a OBX|x ZOB NTE|b OBX", "OBR NTE|a OBX"),
         ("OUL^R22", "OBR", ["ORC", "OBX", "."], "SPM OBX OBR|x ORC OBX OBR ORC|a", "SPM OBX OBR ORC|a"),
     ],
 )
@@ -94,4 +96,77 @@ def test_remove_within_a_group(type_, each, removed, before, after):
 )
 def test_an_ambiguous_relation_fails(type_, step, segments):
     with pytest.raises(ValueError, match=r"belongs? to this"):
+        edit(typed(type_, segments), step)
+
+
+def drop(each, *others):
+    return {"each": each, "when": {".1": "9"}, "remove": [*others, "."]}
+
+
+@pytest.mark.parametrize(
+    ("type_", "step", "before", "after"),
+    [
+        ("ORU^R01", drop("OBX"), "OBR OBX OBX|x ADD ADD PRT TCD NTE ADD ZOB OBX NTE", "OBR OBX OBX NTE"),
+        ("ORU^R01", drop("OBX"), "OBR OBX OBX|x ZDS", "OBR OBX ZDS"),
+        (
+            "ORU^R01",
+            drop("OBR", "ORC", "TQ1", "OBX"),
+            "PID ORC OBR OBX NTE|a ORC PRT OBR|x NTE TQ1 TQ2 CTD OBX NTE",
+            "PID ORC OBR OBX NTE|a",
+        ),
+        ("ORU^R01", drop("TQ1"), "OBR TQ1|x TQ2 TQ1 TQ2|a CTD", "OBR TQ1 TQ2|a CTD"),
+        ("ADT^A01", drop("IN1"), "PID IN1 IN1|x IN2 IN3 ROL", "PID IN1"),
+        ("ORM^O01", {"remove": ["SFT", "ORC"]}, "SFT NTE PID ORC OBR ZDS", "NTE PID OBR ZDS"),
+        ("ORU^R01", {"remove": "PID"}, "PID NTE OBR OBX", "OBR OBX"),
+        ("ORU^R01", {"remove": "Z*"}, "PID ZPI ADD OBR", "PID OBR"),
+        (
+            "ORU^R01",
+            {"each": "NTE", "when": {"OBX-1": "9"}, "remove": "."},
+            "PID NTE OBR NTE OBX|x NTE",
+            "PID NTE OBR NTE OBX|x",
+        ),
+        (
+            "ORU^R01",
+            {"each": "NTE", "when": {"OBR-1": "9"}, "remove": "."},
+            "PID NTE OBR|x NTE OBX NTE OBR NTE",
+            "PID NTE OBR|x OBX OBR NTE",
+        ),
+        (
+            "ORU^R01",
+            {"set": {"OBX[*]-1": "1"}, "when": {"OBR-1": "9"}},
+            "OBR|x OBX OBR|x OBX",
+            "OBR|x OBX|a OBR|x OBX|a",
+        ),
+        (
+            "ORU^R01",
+            {"remove": "OBX", "when": {"OBR-1": "9", "MSH-9.1": "ADT"}},
+            "OBR|x OBX OBR OBX",
+            "OBR|x OBX OBR OBX",
+        ),
+    ],
+)
+def test_segments_stay_with_their_owner(type_, step, before, after):
+    assert edit(typed(type_, before), step) == typed(type_, after)
+
+
+@pytest.mark.parametrize(
+    ("type_", "step", "segments", "reason"),
+    [
+        ("ORU^R01", drop("OBR"), "OBR OBX OBR|x OBX", "found OBX (segment 5) without its OBR"),
+        ("XYZ^Z01", drop("OBR"), "OBR OBX OBR|x OBX", "without its OBR"),
+        ("ORU^R01", drop("OBR", "OBX"), "ORC OBR|x OBX OBR", "found ORC"),
+        ("ORM^O01", drop("ORC", "OBR"), "ORC OBR ORC|x OBR ZDS", "found ZDS"),
+        ("ORU^R01", {"remove": "SPM"}, "OBR OBX SPM OBX", "without its SPM"),
+        ("ORU^R01", {"remove": "PID"}, "PID OBR PID OBR", "without its PID"),
+        ("ORU^R01", {"set": {"OBX[*]-11": "X"}, "when": {"OBR-1": "9"}}, "OBR|x OBX OBR OBX", "only some"),
+        ("ORU^R01", {"set": {"OBX[*]-11": "X"}, "when": {"OBR[*]-1": "9"}}, "OBR OBX OBR|x", "only some"),
+        ("ORU^R01", {"remove": "OBX", "when": {"OBX-1": "9"}}, "OBR OBX OBX|x", "only some"),
+        ("ADT^A01", {"remove": "PID-3[*]", "when": {"PID-3.2": "9"}}, "PID|||a^x~b", "only some"),
+        ("ADT^A17", {"remove": "PID-19"}, "PID PV1 PID PV1", "found 2 patients"),
+        ("ORU^R01", copy("OBR", "ORC"), "ORC|a OBR OBR|b", "would erase a value"),
+        ("ORU^R01", {"set": {"OBX-11": "F"}}, "OBX|a|TX|||T ADD|T||||||P", "in an ADD segment"),
+    ],
+)
+def test_a_misleading_result_fails(type_, step, segments, reason):
+    with pytest.raises(ValueError, match=re.escape(reason)):
         edit(typed(type_, segments), step)

@@ -92,7 +92,7 @@ def test_step(step, keyword, expected):
             {"each": IDS, "when": {".PatientID": "1*"}, "copy": {".PatientID": "PatientID"}},
             ["ABCD1234", "1CT1"],
         ),
-        ({"each": IDS, "when": {f"{IDS}[*].PatientID": "A*"}, "remove": f"{IDS}[*]"}, ["1234ABCD"]),
+        ({"each": IDS, "when": {f"{IDS}[*].PatientID": "A*"}, "remove": "."}, ["1234ABCD"]),
     ],
 )
 def test_step_in_a_sequence(step, expected):
