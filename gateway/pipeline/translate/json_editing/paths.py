@@ -32,7 +32,7 @@ class Path(NamedTuple):
     steps: Steps
     is_relative: bool = False
     scope_steps: Steps = ()  # the path of `each`
-    has_type_condition: bool = False  # in FHIR: the step has a condition on the document's `resourceType`
+    has_type_condition: bool = False  # the step selects the document's type; see `TypedKind`
 
 
 class Budget:
