@@ -24,9 +24,9 @@ from gateway.features.documents.search import DocumentQuery
 from gateway.features.documents.store import Destination
 from gateway.features.documents.superseded import LatestVersions
 from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.operations_rig import run_with_site
 from tests.features.documents.service_rig import run
 from tests.features.documents.support import Bench
-from tests.features.documents.test_operations import run_with_site
 
 UID, CT = "1.2.3", "1.2.840.10008.5.1.4.1.1.2"
 FIELDS = {"SOPInstanceUID": UID, "SOPClassUID": CT}

@@ -4,95 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from gateway.aio.backoff import Backoff
-from gateway.aio.clock import SystemClock
-from gateway.core.document import Document
 from gateway.core.errors import LinkError, StorageError
 from gateway.features.documents.catalogue import DocumentCatalogue
-from gateway.features.documents.operations import DocumentOperationError, DocumentOperations
+from gateway.features.documents.operations import DocumentOperationError
 from gateway.features.documents.records import id_text, parse_id
-from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
 from gateway.features.documents.search import DocumentQuery
 from gateway.features.documents.store import Destination
-from tests.features.documents.site import SMALL
-from tests.timeouts import scaled_timeout
-
-
-class Site:
-    """Two destinations: `lab` has scripted responses, and `archive` accepts everything."""
-
-    def __init__(self, directory: Path) -> None:
-        self.service = DocumentService(directory, clock=SystemClock(), settings=SMALL)
-        self.operations = DocumentOperations(
-            self.service, look=lambda stored, _: {"text": stored.document.data.decode()}
-        )
-        self.lab: list[str] = []
-        self.archive: list[str] = []
-        self.respond: Callable[[str], str | None] = lambda _: None
-
-    async def send_lab(self, delivery) -> str | None:
-        text = delivery.stored.document.data.decode()
-        rejection = self.respond(text)
-        if rejection is None:
-            self.lab.append(text)
-        return rejection
-
-    async def send_archive(self, delivery) -> None:
-        self.archive.append(delivery.stored.document.data.decode())
-
-    async def put(self, *texts: str) -> None:
-        for text in texts:
-            document = Document.of("hl7v2", text.encode())
-            await self.service.accept(document, fields={}, label=f"label {text}", source="ward")
-
-    async def until(self, true: Callable[[], bool]) -> None:
-        async with asyncio.timeout(scaled_timeout(10)):
-            while not true():  # noqa: ASYNC110 - test code
-                await asyncio.sleep(0.001)
-
-    def waiting(self, name: str = "lab") -> int:
-        return next(queue.waiting for queue in self.service.status() if queue.name == name)
-
-    async def outcomes(self, **query) -> list[tuple[str, str, str]]:
-        documents, _ = await self.operations.find(DocumentQuery(**query))
-        return [
-            (
-                document.label.removeprefix("label "),
-                document.outcomes["lab"].state,
-                document.outcomes["lab"].reason,
-            )
-            for document in documents
-        ]
-
-
-def run_with_site(directory: Path, work: Callable[[Site], Awaitable[None]]) -> None:
-    async def main() -> None:
-        site = Site(directory)
-        service = site.service
-        await service.start(
-            [Destination(name="lab"), Destination(name="archive")], [Route(to=("lab", "archive"))]
-        )
-        tasks = [
-            asyncio.create_task(service.deliver("lab", site.send_lab), name="to lab"),
-            asyncio.create_task(service.deliver("archive", site.send_archive)),
-        ]
-        try:
-            await work(site)
-        finally:
-            for task in tasks:
-                task.cancel()
-                with suppress(asyncio.CancelledError):
-                    await task
-            await service.stop()
-
-    asyncio.run(main())
+from tests.features.documents.operations_rig import Site, run_with_site
 
 
 def unreachable(_text: str) -> None:

@@ -261,7 +261,7 @@ def retry(destination: str, ids: Texts, **person: Any) -> None:
     """Resend dead-lettered documents to DESTINATION.
 
     These are the documents that it rejected or that were skipped. Without IDs, all of them are resent, except
-    DICOM objects that have a later version.
+    objects that have a later version.
     """
     _run_action("retry", destination, person, id=ids)
 
