@@ -65,8 +65,9 @@ class Upload:
 class Checkpoint(threading.Event):
     """The event on which an association's thread waits for work, or pauses while another thread sends."""
 
-    def __init__(self) -> None:
+    def __init__(self, association: Association) -> None:
         super().__init__()
+        self._association: Final = association
         self._has_work: Final = threading.Event()
 
     def wake(self) -> None:
@@ -83,7 +84,10 @@ class Checkpoint(threading.Event):
         """Wait briefly for work, then wait for the event as usual."""
         self._has_work.wait(WAIT_S)
         self._has_work.clear()
-        return super().wait(timeout)
+        while timeout is None and not super().wait(WAIT_S):
+            # The library's thread for an N-EVENT-REPORT resets this flag, and a sender would wait forever.
+            self._association._is_paused = True  # noqa: SLF001
+        return timeout is None or super().wait(timeout)
 
 
 class WaitingSocket(AssociationSocket):
@@ -258,7 +262,7 @@ class WaitingUpperLayer(DULServiceProvider):
     def __init__(self, association: Association) -> None:
         """Install this provider in the association, replacing the library's."""
         super().__init__(association)
-        self._checkpoint: Final = Checkpoint()
+        self._checkpoint: Final = Checkpoint(association)
         self._checkpoint.set()
         association.dul, association._reactor_checkpoint = self, self._checkpoint  # noqa: SLF001
         association.dimse = _MessageService(association)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
 
+from drivers.dicom.child.waiting import Checkpoint
 from drivers.dicom.committed import CommittedObjects
 from drivers.dicom.config import DicomDestination as Model
 from drivers.dicom.destination import DicomDestination
@@ -27,6 +29,7 @@ from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.operations_rig import run_with_site
 from tests.features.documents.service_rig import run
 from tests.features.documents.support import Bench
+from tests.timeouts import scaled_timeout
 
 UID, CT = "1.2.3", "1.2.840.10008.5.1.4.1.1.2"
 FIELDS = {"SOPInstanceUID": UID, "SOPClassUID": CT}
@@ -170,3 +173,20 @@ def test_a_later_version_that_is_not_read_from_the_journal_still_counts(is_later
     assert versions.is_superseded(stored) == is_later_version_first
     bench.put("C", "lab", fields=FIELDS)
     assert versions.is_superseded(stored)
+
+
+def test_a_report_just_before_the_next_transfer_does_not_block_the_sender():
+    """The report's thread resets the flag on which pynetdicom's senders wait."""
+    paused = threading.Event()
+
+    class Association:
+        _is_paused = property(fset=lambda _self, value: value and paused.set())
+
+    checkpoint = Checkpoint(Association())
+    reactor = threading.Thread(target=checkpoint.wait)
+    reactor.start()
+    try:
+        assert paused.wait(scaled_timeout(5))
+    finally:
+        checkpoint.set()
+        reactor.join()

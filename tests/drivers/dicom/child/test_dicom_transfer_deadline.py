@@ -77,7 +77,7 @@ def test_the_response_timeout_starts_after_the_last_byte(monkeypatch: pytest.Mon
     association: Any = SimpleNamespace(
         dul=SimpleNamespace(socket=SimpleNamespace(upload=upload)),
         dimse_timeout=60,
-        _reactor_checkpoint=waiting.Checkpoint(),
+        _reactor_checkpoint=waiting.Checkpoint(SimpleNamespace()),
     )
     service = waiting._MessageService(association)
     monkeypatch.setattr(service.msg_queue, "get", get)
