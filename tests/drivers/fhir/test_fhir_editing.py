@@ -325,6 +325,9 @@ def test_every_value_of_the_official_examples_can_be_read_copied_and_removed(for
         is_json = format_ == "json"
         return json.loads(data, parse_float=Decimal) if is_json else read_xml(data, standard_definitions())[0]
 
+    def edit_own(data, step):
+        return edit(data, {**step, "when": {"resourceType": "*"}})  # in a Bundle too
+
     files = sorted(EXAMPLES.glob("*.json"))
     assert len(files) > 300
     for file in files:
@@ -335,10 +338,10 @@ def test_every_value_of_the_official_examples_can_be_read_copied_and_removed(for
         keys = [key for key in resource if key != "resourceType" and not key.startswith("_")]
         for key in keys:
             rest = {name: value for name, value in resource.items() if name.removeprefix("_") != key}
-            assert load(edit(data, {"remove": key})) == rest, (file.name, key)
+            assert load(edit_own(data, {"remove": key})) == rest, (file.name, key)
             if "resourceType" not in str(resource[key]):
-                assert edit(data, {"copy": {key: key}}) == data, (file.name, key)
+                assert edit_own(data, {"copy": {key: key}}) == data, (file.name, key)
             if isinstance(resource[key], list) and "resourceType" not in str(resource[key]):
-                longer = edit(data, {"copy": {f"{key}[+]": f"{key}[0]"}})
+                longer = edit_own(data, {"copy": {f"{key}[+]": f"{key}[0]"}})
                 assert load(longer)[key] == [*resource[key], resource[key][0]], (file.name, key)
-                assert edit(longer, {"remove": f"{key}[-1]"}) == data, (file.name, key)
+                assert edit_own(longer, {"remove": f"{key}[-1]"}) == data, (file.name, key)
