@@ -15,10 +15,10 @@ from drivers.dicom.versions import OpenVersions
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from drivers.dicomweb.client import CHECK_URL, create_client, describe_status
 from drivers.dicomweb.config import DicomWebDestination
+from drivers.dicomweb.identity import HEAD_BYTES, Identity, read_identity
 from drivers.dicomweb.jobs import Jobs
 from drivers.dicomweb.scratch import Scratch, file_chunks
 from drivers.dicomweb.wire import media
-from drivers.dicomweb.wire.identity import HEAD_BYTES, Identity, read_identity
 from drivers.dicomweb.wire.multipart import PART_TAIL, closing_delimiter, part_head
 from drivers.dicomweb.wire.store_response import Summary, describe_failure, summarise
 from gateway.aio.clock import SystemClock

@@ -9,13 +9,13 @@ from zoneinfo import ZoneInfo
 from pydantic import BeforeValidator, Field
 
 from gateway.config.alarms import DeviceAlarm
-from gateway.config.command_topics import REQUEST, is_direct_method, is_one_topic, one_topic_problems
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Attributes, Model, Name, TopicText, defaults
 from gateway.config.publish import Binary, Buffer, Patterns, Publish, Report
 from gateway.config.scalars import format_value
 from gateway.config.slow_lines import Budget
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text, fault
+from gateway.core.command_topics import REQUEST, is_direct_method, is_one_topic, one_topic_problems
 from gateway.core.errors import Problem
 
 

@@ -9,7 +9,6 @@ from collections.abc import Collection, Iterable, Iterator
 from functools import partial
 from typing import Final
 
-from gateway.config.command_topics import DIRECT_METHODS, REQUEST, is_direct_method
 from gateway.config.faults import Collector, locate, missing_key, validate
 from gateway.config.journal import HistorySection
 from gateway.config.model import PLACEHOLDERS
@@ -22,6 +21,7 @@ from gateway.config.slow_lines import SlowReport
 from gateway.config.topics import Topics, TopicUse, render_topic
 from gateway.config.tree import FilePosition, Mapping, Node, Sequence, to_python
 from gateway.config.values import NAME_SIZE_MAX
+from gateway.core.command_topics import DIRECT_METHODS, REQUEST, is_direct_method
 from gateway.core.errors import PathPart
 
 TOPIC_BYTES_MAX: Final = 65_535  # MQTT 5.0 §1.5.4: the length of a string is two bytes

@@ -11,17 +11,17 @@ from typing import Final
 from drivers.dicom.committed import record_received
 from drivers.dicom.process import COMMITTING
 from drivers.dicom.wire.terms import PROCEDURE_STEP
-from drivers.dicomweb.scratch import Scratch, file_chunks
-from drivers.dicomweb.server.exchange import Exchange, RequestError, warning_field
-from drivers.dicomweb.wire import media
-from drivers.dicomweb.wire import store_response as response
-from drivers.dicomweb.wire.identity import (
+from drivers.dicomweb.identity import (
     HEAD_BYTES,
     Identity,
     read_identity,
     read_whole_identity,
     resource_url,
 )
+from drivers.dicomweb.scratch import Scratch, file_chunks
+from drivers.dicomweb.server.exchange import Exchange, RequestError, warning_field
+from drivers.dicomweb.wire import media
+from drivers.dicomweb.wire import store_response as response
 from drivers.dicomweb.wire.multipart import Boundary, MultipartReader
 from gateway.core.document_editing import Content
 from gateway.core.document_transport import DocumentIntake

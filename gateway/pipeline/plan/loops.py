@@ -10,10 +10,10 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
-from gateway.config.command_topics import REQUEST
 from gateway.config.loops import CommandOutput, TopicInput, TopicLink, TopicUplink
 from gateway.config.selection import attributes_of
 from gateway.config.site import CommandRule, DeviceSpec, PublishRule, Site
+from gateway.core.command_topics import REQUEST
 from gateway.core.errors import PathPart, Problem
 from gateway.core.pattern import EXCLUDE, glob
 from gateway.core.point import INTERNAL_PREFIX, Layout

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from gateway.config.command_topics import DIRECT_METHODS, REQUEST, is_direct_method, request_pattern
+from gateway.core.command_topics import DIRECT_METHODS, REQUEST, is_direct_method, request_pattern
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Point
 from gateway.pipeline.translate.command import (

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from drivers.dicomweb.identity import read_identity
 from drivers.dicomweb.wire import media, store_response
-from drivers.dicomweb.wire.identity import read_identity
 from drivers.dicomweb.wire.multipart import MultipartReader
 from gateway.core.errors import RemoteProtocolError
 from tests.parsers.entry import Entry, join_chunks, split_chunks, text
