@@ -235,15 +235,6 @@ def test_compressed_frames_are_served_as_stored(site) -> None:
     assert site.get(f"{path}/frames/3").status == 404
 
 
-@pytest.mark.long
-def test_failure_after_the_first_object_leaves_the_response_incomplete(site) -> None:
-    site.store(image(8), image(8, 1, 2)[:-2000])
-    with pytest.raises(http.client.IncompleteRead):
-        site.get("/studies/1.2.8/metadata")
-    reply = site.get("/studies/1.2.8/series/1.2.8.1/instances/1.2.8.1.2/metadata")
-    assert (reply.status, b"truncated" in reply.body) == (406, True)
-
-
 def test_only_listed_origins_may_call_from_a_browser(site) -> None:
     allowed = site.request("OPTIONS", "/studies", Origin="https://viewer.example")
     assert allowed.headers["Access-Control-Allow-Origin"] == "https://viewer.example"
@@ -333,6 +324,11 @@ def test_unreadable_object_from_another_source_does_not_break_its_study(tmp_path
         assert [entry.get(REASON) for entry in metadata] == [None, {"vr": "US", "Value": [0xC000]}]
         assert [data for _, data in site.get("/studies/1.2.35").parts()] == [image(35), cut]
         assert re.search(r"document \d+/\d+ is available only as stored", site.gateway.log)
+        reply = site.get("/studies/1.2.35/series/1.2.35.1/instances/1.2.35.1.2/metadata")
+        assert (reply.status, b"truncated" in reply.body) == (406, True)
+        explicit = 'multipart/related; type="application/dicom"; transfer-syntax=1.2.840.10008.1.2.1'
+        with pytest.raises(http.client.IncompleteRead):  # the first object has already been sent
+            site.get("/studies/1.2.35", Accept=explicit)
 
 
 @pytest.mark.long
