@@ -15,7 +15,7 @@ FILE = "tests/simulation/test_simulated_cluster.py"
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("asked", "seeds"),
-    [([FILE], 6), (["--long", FILE], 60), ([f"{FILE}::test_members_agree_despite_faults"], 60)],
+    [([FILE], 1), (["--long", FILE], 60), ([f"{FILE}::test_members_agree_despite_faults"], 60)],
 )
 def test_remaining_seeds_run_only_as_long_tests(asked: list[str], seeds: int) -> None:
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *asked]
