@@ -3,18 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterable, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from drivers.dicomweb.wire.media import MediaType
 from gateway.aio.http.server_stream import ServerStream
-
-
-class RequestError(Exception):
-    """A request fails with this status. The message quotes neither the request nor an object."""
-
-    def __init__(self, status: int, reason: str) -> None:
-        super().__init__(reason)
-        self.status: Final = status
 
 
 class Exchange(NamedTuple):

@@ -13,13 +13,13 @@ from urllib.parse import parse_qsl, unquote
 from drivers.dicomweb.config import DicomWebSource
 from drivers.dicomweb.identity import UID
 from drivers.dicomweb.scratch import Scratch
-from drivers.dicomweb.server.exchange import Exchange, RequestError
+from drivers.dicomweb.server.exchange import Exchange
 from drivers.dicomweb.server.holdings import Holdings
 from drivers.dicomweb.server.retrieve import Retrieve
 from drivers.dicomweb.server.search import search
 from drivers.dicomweb.server.store import Store
 from drivers.dicomweb.wire.media import parse_accept
-from gateway.aio.http.server_session import BadRequestError, RequestHead
+from gateway.aio.http.server_session import BadRequestError, RequestError, RequestHead
 from gateway.aio.http.server_stream import HEADER_BYTES_MAX, ClientGoneError, ServerStream
 from gateway.config.web_address import parse_url
 from gateway.core.errors import LinkError, StorageError

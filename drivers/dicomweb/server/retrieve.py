@@ -17,11 +17,12 @@ from drivers.dicom.wire.json_model import json_attribute
 from drivers.dicomweb.identity import UID, resource_url
 from drivers.dicomweb.jobs import Jobs
 from drivers.dicomweb.scratch import Scratch, file_chunks
-from drivers.dicomweb.server.exchange import Exchange, RequestError
+from drivers.dicomweb.server.exchange import Exchange
 from drivers.dicomweb.server.holdings import Holdings
 from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire.multipart import PART_TAIL, closing_delimiter, part_head
 from drivers.dicomweb.wire.store_response import CANNOT_UNDERSTAND
+from gateway.aio.http.server_session import RequestError
 from gateway.core.document_transport import ArchivedContent
 
 _AUDIT_BATCH: Final = 32  # objects whose audit records are written together

@@ -15,9 +15,10 @@ from drivers.dicom.wire.attributes import ATTRIBUTES, Attribute
 from drivers.dicom.wire.json_model import json_attribute
 from drivers.dicomweb.identity import resource_url
 from drivers.dicomweb.scratch import Scratch, file_chunks
-from drivers.dicomweb.server.exchange import Exchange, RequestError, warning_field
+from drivers.dicomweb.server.exchange import Exchange, warning_field
 from drivers.dicomweb.server.holdings import Holdings
 from drivers.dicomweb.wire import media
+from gateway.aio.http.server_session import RequestError
 
 # Limit (DICOMweb): Results of one search.
 # Beyond: A Warning field says that there are more. The client requests them with `offset`.

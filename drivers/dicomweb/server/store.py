@@ -19,10 +19,11 @@ from drivers.dicomweb.identity import (
     resource_url,
 )
 from drivers.dicomweb.scratch import Scratch, file_chunks
-from drivers.dicomweb.server.exchange import Exchange, RequestError, warning_field
+from drivers.dicomweb.server.exchange import Exchange, warning_field
 from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire import store_response as response
 from drivers.dicomweb.wire.multipart import Boundary, MultipartReader
+from gateway.aio.http.server_session import RequestError
 from gateway.core.document_editing import Content
 from gateway.core.document_transport import DocumentIntake
 from gateway.core.errors import RemoteProtocolError, StorageError

@@ -8,20 +8,12 @@ import zlib
 from typing import Final
 
 from drivers.hl7.wire.mllp import LARGE_BYTES
-from gateway.aio.http.server_session import RequestHead
+from gateway.aio.http.server_session import RequestError, RequestHead
 from gateway.aio.http.server_stream import ServerStream
 from gateway.aio.read_ahead import ReadAheadBudget
 
 _GZIP_WINDOW_BITS: Final = 31
 _DAMAGED: Final = "found a damaged body, expected one complete gzip stream"
-
-
-class RequestRejectedError(Exception):
-    """The request gets an HTTP error instead of an acknowledgement. The reason quotes nothing of it."""
-
-    def __init__(self, status: int, reason: str) -> None:
-        super().__init__(reason)
-        self.status: Final = status
 
 
 class RequestBody:
@@ -33,10 +25,10 @@ class RequestBody:
         self._changed: Final = asyncio.Event()
 
     async def read(self, stream: ServerStream, head: RequestHead) -> bytes:
-        """Return the decompressed body. Raises `RequestRejectedError`, and the errors of `stream`."""
+        """Return the decompressed body. Raises `RequestError`, and the errors of `stream`."""
         coding = head.headers.get("content-encoding", "").lower() or "identity"
         if coding not in {"identity", "gzip", "x-gzip"}:
-            raise RequestRejectedError(415, "found another Content-Encoding, expected gzip or none")
+            raise RequestError(415, "found another Content-Encoding, expected gzip or none")
         self._check_size(head.content_length or 0)
         gzip = None if coding == "identity" else zlib.decompressobj(_GZIP_WINDOW_BITS)
         body, received_bytes = io.BytesIO(), 0
@@ -51,14 +43,14 @@ class RequestBody:
                     try:
                         body.write(gzip.decompress(data, LARGE_BYTES))
                     except zlib.error:
-                        raise RequestRejectedError(400, _DAMAGED) from None
+                        raise RequestError(400, _DAMAGED) from None
                     if gzip.unused_data:
-                        raise RequestRejectedError(400, _DAMAGED)
+                        raise RequestError(400, _DAMAGED)
                     data = gzip.unconsumed_tail
                     await asyncio.sleep(0)
                 await self._reserve(body.tell())
         if gzip is not None and not gzip.eof:
-            raise RequestRejectedError(400, _DAMAGED)
+            raise RequestError(400, _DAMAGED)
         if body.tell() >= LARGE_BYTES:
             self._budget.hold(self._changed.set, body.tell(), is_complete=True)
         return body.getvalue()
@@ -77,6 +69,6 @@ class RequestBody:
 
     def _check_size(self, size_bytes: int) -> None:
         if size_bytes > self._bytes_max:
-            raise RequestRejectedError(
+            raise RequestError(
                 413, f"found a longer body, expected at most {self._bytes_max} bytes (`message_max`)"
             )

@@ -14,13 +14,13 @@ from urllib.parse import unquote
 from drivers.hl7.frames import INLINE_BYTES_MAX, PendingAcks, with_default_character_set
 from drivers.hl7.over_http.credentials import Login
 from drivers.hl7.over_http.payload import ContentType, body_as_utf8, from_utf8, to_utf8
-from drivers.hl7.over_http.request_body import RequestBody, RequestRejectedError
+from drivers.hl7.over_http.request_body import RequestBody
 from drivers.hl7.storing import FrameStore, Receiver
 from drivers.hl7.wire.acks import ErrorDetail
 from drivers.hl7.wire.batches import each_message
 from drivers.hl7.wire.header import HEADER_BYTES_MAX, read_header
 from drivers.hl7.wire.mllp import STALL_NS
-from gateway.aio.http.server_session import BadRequestError, RequestHead
+from gateway.aio.http.server_session import BadRequestError, RequestError, RequestHead
 from gateway.aio.http.server_stream import ClientGoneError, ServerStream
 from gateway.aio.listener import Connection
 from gateway.core.clock import NS_PER_S, Clock
@@ -96,7 +96,7 @@ class InboundRequests:
                 try:
                     with contextlib.closing(body):
                         await self._handle(head, body)
-                except RequestRejectedError as error:
+                except RequestError as error:
                     await self._reject(error.status, str(error), is_message=head.method == "POST")
         except BadRequestError as error:  # its text may quote the request
             if self.stream.can_respond:
@@ -114,7 +114,7 @@ class InboundRequests:
         default = self._receiver.model.character_set
         acks, convert = ResponseAcks(default), partial(from_utf8, default=default)
         if not await self._frames.store(data, acks, convert=convert if is_utf8 else None):
-            raise RequestRejectedError(503, "the gateway's storage is full or not writable: retry later")
+            raise RequestError(503, "the gateway's storage is full or not writable: retry later")
         del data
         body.close()  # a client that reads slowly must not delay the others
         if fault := acks.unreported:
@@ -128,22 +128,22 @@ class InboundRequests:
         """Check a request before its body is read, and return its content type."""
         headers, path = head.headers, self._receiver.model.path
         if not self._login.accepts(headers.get("authorization", "")):
-            raise RequestRejectedError(401, "found no valid credentials, expected an Authorization header")
+            raise RequestError(401, "found no valid credentials, expected an Authorization header")
         if "origin" in headers:  # otherwise any web page could send messages through a visitor's browser
-            raise RequestRejectedError(403, "found an Origin header, expected a client that is not a browser")
+            raise RequestError(403, "found an Origin header, expected a client that is not a browser")
         if path is not None and unquote(head.target.partition("?")[0]).rstrip("/") != unquote(path).rstrip(
             "/"
         ):
-            raise RequestRejectedError(404, f"found another path, expected {path}")
+            raise RequestError(404, f"found another path, expected {path}")
         if head.method != "POST":
-            raise RequestRejectedError(405, "found another method, expected POST")
+            raise RequestError(405, "found another method, expected POST")
         content_type = ContentType.parse(headers.get("content-type", ""))
         if content_type.is_other_format:
-            raise RequestRejectedError(
+            raise RequestError(
                 415, "found XML, JSON or a multipart body, expected a pipe-delimited HL7 v2 message"
             )
         if content_type.codec is None:
-            raise RequestRejectedError(415, "found an unknown charset in Content-Type, expected utf-8")
+            raise RequestError(415, "found an unknown charset in Content-Type, expected utf-8")
         return content_type
 
     async def _respond_with_acks(self, acks: ResponseAcks, content_type: ContentType) -> None:
@@ -184,10 +184,10 @@ def _prepare(body: bytes, content_type: ContentType) -> tuple[bytes, bool]:
     converted = body_as_utf8(body, content_type.codec or "utf-8")
     data = converted or body
     if (first := next(each_message(data), None)) is None:
-        raise RequestRejectedError(400, "found no MSH segment at the start, expected an HL7 v2 message")
+        raise RequestError(400, "found no MSH segment at the start, expected an HL7 v2 message")
     is_one_line = all(first.find(end, 0, len(first) - 2) < 0 for end in (b"\r", b"\n"))
     if is_one_line and _JOINED_SEGMENTS.match(first, 0, HEADER_BYTES_MAX):
-        raise RequestRejectedError(
+        raise RequestError(
             400, "found segments without line ends, expected CR after each: with curl, use --data-binary"
         )
     return data, converted is not None

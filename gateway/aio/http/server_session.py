@@ -53,6 +53,14 @@ class BadRequestError(Exception):
         self.status: Final = status
 
 
+class RequestError(Exception):
+    """A request fails with this status. Unlike that of `BadRequestError`, the message never quotes it."""
+
+    def __init__(self, status: int, reason: str) -> None:
+        super().__init__(reason)
+        self.status: Final = status
+
+
 class ServerSession:
     """Parses the requests of one connection and serializes their responses.
 

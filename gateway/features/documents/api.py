@@ -60,7 +60,7 @@ QueueState: TypeAlias = Literal["ok", "held", "waiting", "removed"]
 `waiting`: the destination is not accepting documents. `removed`: it is no longer configured.
 """
 PreviewOutcome: TypeAlias = Literal["edited", "unchanged", "original", "mapped", "failed"]
-"""What a destination receives.
+"""The form in which a destination receives a document.
 
 `unchanged`: its route has an edit, which changes no byte. `original`: its route has no edit.
 """

@@ -286,7 +286,7 @@ class DocumentOperations:
     def _with_current_edit(self, delivery: Delivery, name: str) -> Delivery:
         """Return a dead letter whose record names the edit of its current route. Blocks.
 
-        The edit is dropped only if the operator was told so, in the reason of the dead letter.
+        The edit is dropped only if the dead letter's reason says that its route lost the edit.
         """
         stored, is_released = delivery.stored, delivery.stored.note.endswith(EDIT_REMOVED)
         if not is_released and not self._service.has_edits(name):
