@@ -18,6 +18,7 @@ from typing import Final, Literal, Protocol, TypeAlias
 import msgspec
 
 from gateway.aio.control_socket import open_control_socket, peer_uid, peer_user_name
+from gateway.aio.waiting import wait_at_most
 from gateway.api.management.service import STORAGE_USER, WARN_BEFORE_MS, describe_expiry
 from gateway.api.management.wire import (
     AccessEvent,
@@ -43,7 +44,7 @@ from gateway.cluster.storage.components import (
 from gateway.cluster.storage.process_settings import load_settings
 from gateway.cluster.store_member import StoreMember
 from gateway.config.site import Site
-from gateway.core.clock import Clock
+from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.metrics import Family, Sample
@@ -63,6 +64,7 @@ REPORT_TIMEOUT_NS: Final = (
     30_000_000_000  # time without a report before the process counts as missing or hung
 )
 REQUEST_TIMEOUT_S: Final = 40.0  # request timeout; a store without a majority reports that after 30 s
+RECONNECT_WAIT_S: Final = 3.0  # a running process tries to reconnect once per second
 NOT_RUNNING: Final = (
     "its process is not running: check `systemctl status edge-gateway-storage`, or run `gateway storage`"
 )
@@ -133,6 +135,7 @@ class StorageAccess(Service[StorageSetup]):
         self._settings = StorageSettings()
         self._server: asyncio.Server | None = None
         self._processes: Final[dict[Listener, StorageState]] = {}
+        self._is_connected: Final = asyncio.Event()
         self._site_progress: Final = SiteProgress()
         self._last_report_ns = 0  # when a process last reported its state
         self._missing_since_ns = 0  # time since which no process has been connected
@@ -175,6 +178,7 @@ class StorageAccess(Service[StorageSetup]):
         if process not in self._processes:
             process.send(self._settings)
         self._processes[process] = state
+        self._is_connected.set()
         self._last_report_ns = self._clock.monotonic_ns()
         self._site_progress.update(state.sites)
 
@@ -208,11 +212,16 @@ class StorageAccess(Service[StorageSetup]):
         """Record that a process has disconnected."""
         if self._processes.pop(process, None) is not None:
             self._missing_since_ns = self._clock.monotonic_ns()
+        if not self._processes:
+            self._is_connected.clear()
 
     # Requests forwarded to the process
 
     async def forward_request(self, method: str, path: str, body: bytes, by: str) -> Response:
-        """As `gateway.cluster.storage.api.applications.AskStorage`."""
+        """Send a request to the process, which may still be reconnecting after a restart of the gateway."""
+        if not self._processes:
+            missing_s = (self._clock.monotonic_ns() - self._missing_since_ns) / NS_PER_S
+            await wait_at_most(RECONNECT_WAIT_S - missing_s, self._is_connected)
         for process in self._processes:
             try:
                 reply = await process.request(method, path, body=body, by=by, within_s=REQUEST_TIMEOUT_S)

@@ -119,6 +119,7 @@ def test_platform_recovers_after_the_gateway_is_killed(site: tuple[Members, Stor
         until(write, "a write after the gateway has come again")
         assert set(error_codes) <= {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNKNOWN}
         assert stub.Read(m.ReadRequest(key="after"), timeout=scaled_timeout(10)).entry.value == b"2"
+    until(storage.status, "a platform that has reconnected to the management socket too")
 
 
 def test_gateway_process_does_not_load_grpc(site: tuple[Members, Storage]) -> None:
@@ -142,6 +143,7 @@ def test_drained_gateway_explains_why_it_rejects_commands(
     site: tuple[Members, Storage],
 ) -> None:
     members, storage = site
+    storage.metadata()  # adds the application `everything`
     assert "this gateway" in members.cluster(1, "drain")
     until(
         lambda: "out of service: run `gateway cluster drain --undo`" in storage.app("list"),
