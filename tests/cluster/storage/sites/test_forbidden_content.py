@@ -24,14 +24,12 @@ SECRET = b"stays at north\xff"
 
 def test_upload_that_names_its_key_is_rejected_before_the_first_chunk(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
-        async def put(key: bytes) -> None:
-            call = member.stub.PutChunks([PutChunksRequest(data=key)], metadata=(("object-key-bin", key),))
-            assert [response async for response in call]
-
         member.objects.service.guards = RuleGuards([make_rule(**RULE)], "south")
-        assert NOT_HERE in await expect_failure(put(b"a/1"), REASON_DENIED)
-        assert member.chunk_files() == []
-        await put(b"b/1")
+        # Do not write: the gRPC client loses the error details if a rejection crosses a write.
+        forbidden = member.stub.PutChunks(metadata=(("object-key-bin", b"a/1"),))
+        assert NOT_HERE in await expect_failure(forbidden.read(), REASON_DENIED)
+        allowed = member.stub.PutChunks([PutChunksRequest(data=b"1")], metadata=(("object-key-bin", b"b/1"),))
+        assert [response.receipt.size async for response in allowed] == [1]
 
     with_member(tmp_path, scene)
 
