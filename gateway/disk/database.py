@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,6 +14,7 @@ from gateway.core.errors import StorageError, StorageFull
 
 BUSY_TIMEOUT_S: Final = 10.0  # busy timeout while another process writes to the same file
 _FULL: Final = frozenset({sqlite3.SQLITE_FULL})
+_CREATING: Final = threading.Lock()
 
 
 def open_database(
@@ -25,7 +27,11 @@ def open_database(
     commits, which suits data that can be rebuilt.
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, mode))
+    # Closing any descriptor of a file releases the POSIX locks of all connections in this process. Another
+    # process then deletes the write-ahead log while it is in use. So never open a file that may be in use.
+    with _CREATING:
+        if not os.access(path, os.R_OK | os.W_OK):
+            os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, mode))
     database = sqlite3.connect(path, timeout=BUSY_TIMEOUT_S, check_same_thread=False, isolation_level=None)
     try:
         database.execute("PRAGMA journal_mode=WAL")

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -38,3 +41,16 @@ def test_error_names_file_that_is_not_a_database(tmp_path: Path) -> None:
     file.write_bytes(b"no database at all" * 100)
     with pytest.raises(StorageError, match="texts: file is not a database"), storage_errors(file):
         open_database(file, TABLES)
+
+
+def test_second_connection_keeps_the_locks_of_the_first(tmp_path: Path) -> None:
+    """Without them, another process takes itself for the last user and deletes the write-ahead log."""
+    file = tmp_path / "texts"
+    script = (
+        "import sqlite3, sys; database = sqlite3.connect(sys.argv[1]);"
+        "print(database.execute('SELECT count(*) FROM texts').fetchone()[0]); database.close()"
+    )
+    with closing(open_database(file, TABLES)) as first, closing(open_database(file, TABLES)):
+        for count in (1, 2):
+            first.execute("INSERT INTO texts VALUES ('text')")
+            assert int(subprocess.check_output([sys.executable, "-S", "-c", script, file])) == count
