@@ -18,6 +18,7 @@ _DELIMITERS: Final = re.compile(
 )
 _MESSAGE_TYPE: Final = re.compile(rb"[A-Z][A-Z0-9]{2}\b")
 _TRAILER_FIELDS: Final = 3
+_HEADER_SEPARATORS: Final = 6  # up to the time, in field 7
 _NEXT_FRAME: Final = (b"\x1c\x0b", b"\x1c\r\x0b", b"\x1c\n\x0b", b"\x1c\r\n\x0b")
 
 
@@ -60,7 +61,7 @@ class Boundaries:
         if name not in NAMES or field.isalnum():
             return False
         is_header = not name.endswith(b"TS")
-        is_declared = is_header and _declares_delimiters(line)
+        is_declared = is_header and _declares_delimiters(line) and not self._is_punctuated_text(line)
         if not is_declared and not self._is_segment(line, data, at):
             return False
         self._is_in_message = name == b"MSH"
@@ -70,6 +71,12 @@ class Boundaries:
         elif is_header:
             self._batch_field = field or b"|"
         return True
+
+    def _is_punctuated_text(self, line: bytes) -> bool:
+        """Return whether a line such as `BHS:(+):group A` has new delimiters, but no fields of a header."""
+        field = line[3:4]
+        is_usual = field in {b"|", self._field, self._batch_field} or b"^~" in line[:8]
+        return self._is_in_message and not is_usual and line.count(field) < _HEADER_SEPARATORS
 
     def _is_segment(self, line: bytes, data: bytes | bytearray, at: int) -> bool:
         """Classify a trailer, or a header without valid delimiters."""
@@ -87,7 +94,8 @@ class Boundaries:
         # The name may be the last word of a text, followed by the remaining fields of its segment.
         fields = line.rstrip(field).split(field)[1:]
         if name.endswith(b"TS"):
-            has_count = not fields or fields[0].strip().isdigit()
-            return len(fields) <= _TRAILER_FIELDS and (has_count or not may_be_text)
+            count = fields[0].strip() if fields else b""
+            is_expected = not may_be_text and (not count or bool(self._batch_field))
+            return len(fields) <= _TRAILER_FIELDS and (count.isdigit() or is_expected)
         is_text = may_be_text or (bool(fields) and not any(fields[:3]))
         return name == b"MSH" and (_has_message_type(line) or not is_text)

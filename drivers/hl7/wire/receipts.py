@@ -19,7 +19,9 @@ _POSITIVE: Final = frozenset(
 )
 _NEUTRAL: Final = frozenset(b"hl7 message status result code was has been successfully 200 201 202".split())
 _HL7: Final = re.compile(rb"MS[AH][^A-Za-z0-9\s]")
-_HL7_FAILURE: Final = re.compile(rb"ERR[^A-Za-z0-9\s]|MSA[^A-Za-z0-9\s](?! *(?i:AA|CA)\b)")
+_HL7_FAILURE: Final = re.compile(rb"ERR[^A-Za-z0-9\s]|MSA[^A-Za-z0-9\s](?! *(?i:AA|CA)\b)|\|NAK\b")
+# A negated word, or one with an empty value, as in `{"accepted": []}`.
+_DENIED: Final = re.compile(rb"""!\w|(?:%b)["']?\s*[:=]\s*(?:\[\s*\]|\{\s*\}|""|'')""" % b"|".join(_POSITIVE))
 
 
 def is_receipt(response: bytes) -> bool:
@@ -30,4 +32,4 @@ def is_receipt(response: bytes) -> bool:
     if not text or len(text) > _TEXT_BYTES_READ:
         return not text
     words = set(_WORD.findall(text.lower())) - _NEUTRAL
-    return bool(words) and words <= _POSITIVE
+    return bool(words) and words <= _POSITIVE and _DENIED.search(text.lower()) is None

@@ -53,7 +53,7 @@ def messages_of(data: bytes) -> list[bytes]:
 
 @pytest.mark.parametrize("line_break", [b"\n", b"\r", b"\r\n", b"\x0b"])
 def test_report_lines_are_not_headers_or_trailers(line_break: bytes) -> None:
-    for text in [*TEXTS, b"MSH", b"BHS", b"BTS"]:
+    for text in [*TEXTS, b"MSH", b"BHS", b"BTS", b"BTS|RE", b"BHS:(+):group A", b"FHS->(+)-"]:
         for rest in (b"||||||F\r", b"||||||F\r" + RESULT, b"\r"):
             report = message(1) + b"OBX|1|TX|||Result:" + line_break + text + rest
             assert messages_of(report) == [report]
@@ -109,6 +109,9 @@ def test_a_rejection_that_arrives_with_the_commit_acknowledgement(mode: str, cap
         b"\x0b\x15\x1c\r",
         b"\x15",
         b"NOT OK",
+        b'{"accepted": []}',
+        b"!ok",
+        b"\x0bMSH|^~\\&|||||||NAK|1\x1c\r",
         b"\x0bMSA|AE|C1\x1c\r",
     ],
 )
