@@ -6,7 +6,7 @@ Field paths are element paths such as `code.coding[0].system`, a small subset of
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from drivers.fhir.bundle_index import IndexedRoot
@@ -121,7 +121,7 @@ class FhirDocuments:
 
         check_condition(path, patterns)
 
-    def under_conditions(self, path: Path, conditions: Collection[str]) -> Path:
+    def under_conditions(self, path: Path, conditions: Mapping[str, Sequence[str]]) -> Path:
         """Note whether a step selects the type of the resource. See `TypedKind.under_conditions`."""
         from drivers.fhir.editing.paths import under_conditions
 

@@ -5,7 +5,7 @@ All methods raise `ValueError` with a message for users. It names field paths, n
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
 _CHUNK_BYTES: Final = 256 << 10
@@ -158,6 +158,6 @@ class RepeatingKind(Protocol):
 class TypedKind(Protocol):
     """An `EditableKind` in which a step can be limited to one type of content."""
 
-    def under_conditions(self, path: EditPath, conditions: Collection[str]) -> EditPath:
-        """Return a path as it applies in a step whose `when` has these paths."""
+    def under_conditions(self, path: EditPath, conditions: Mapping[str, Sequence[str]]) -> EditPath:
+        """Return a path as it applies in a step with this `when`."""
         ...

@@ -186,7 +186,7 @@ class FhirDraft:
         if first.name not in start.type.keys:
             raise ValueError(
                 f"found a Bundle, expected a type with the element {first.name}: start the path with "
-                f"entry[*].resource, or limit the step with `when` and {TYPE}"
+                f"entry[*].resource, or limit the step to other types with `when` and {TYPE}"
             )
         if start is not self._root or path.has_type_condition or not (is_search or first.index is not None):
             return

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from difflib import get_close_matches
 from functools import lru_cache
 from typing import NamedTuple
@@ -11,7 +11,7 @@ from drivers.fhir.editing.elements import TYPE, check_value, child_type, choice_
 from drivers.fhir.fhirpath.model import ValueType
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from gateway.core.document_editing import PathUse
-from gateway.core.pattern import EXCLUDE, glob
+from gateway.core.pattern import EXCLUDE, Where, glob
 from gateway.pipeline.translate.json_editing import paths
 from gateway.pipeline.translate.json_editing.paths import Path, Steps
 
@@ -36,9 +36,11 @@ def compile_path(text: str, use: PathUse, each: str) -> Path:
     return path
 
 
-def under_conditions(path: Path, conditions: Collection[str]) -> Path:
-    """Mark the path of a step that selects the type of the document."""
-    return path._replace(has_type_condition=TYPE in conditions)
+def under_conditions(path: Path, conditions: Mapping[str, Sequence[str]]) -> Path:
+    """Mark the path of a step that either skips Bundles or applies to nothing else."""
+    patterns = conditions.get(TYPE, ())
+    skips_bundles = not Where([(TYPE, patterns)]).matches({TYPE: "Bundle"})
+    return path._replace(has_type_condition=skips_bundles or set(patterns) == {"Bundle"})
 
 
 def check_text(path: Path, text: str) -> None:

@@ -80,6 +80,8 @@ class Hl7Draft:
         for position in tree.find_segments(path, scope):
             values = self._compared_values(path, position, scope) or [b""]
             texts += [unescape(value.decode(codec, "replace"), tree.delimiters, codec) for value in values]
+        if texts and any(tree.is_partly_missing(path.segment, name) for name in path.seen_from):
+            texts.append("")  # such as the ORC-1 of an order without ORC
         return texts if ALL in {path.occurrence, path.repetition} else list(filter(None, texts))
 
     def set(self, path: Path, text: str, scope: Place | None) -> None:

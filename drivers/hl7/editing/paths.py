@@ -35,6 +35,7 @@ class Path(NamedTuple):
     depth: int
     is_in_segment: bool = False  # it refers to the scope's segment
     is_in_repetition: bool = False  # it refers to the scope's repetition
+    seen_from: tuple[str, ...] = ()  # of a condition: the segments that its step changes
 
 
 def compile_path(text: str, use: PathUse, each: str) -> Path:
@@ -62,6 +63,8 @@ def all_occurrences(condition: Path, targets: Sequence[Path], *, has_each: bool)
         )
         if is_all and is_open and not has_each and condition.segment != "MSH":
             result, is_needed = result._replace(occurrence=ALL), True
+            if not is_same:
+                result = result._replace(seen_from=(*result.seen_from, target.segment))
         is_same_field = is_same and target.field == condition.field and not condition.is_in_repetition
         if is_same_field and target.repetition == ALL and not condition.repetition:
             result, is_needed = result._replace(repetition=ALL, depth=max(result.depth, REPETITION)), True

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Final
 
-from drivers.hl7.editing.structures import Structure
+from drivers.hl7.editing.structures import WITH_FINAL_NOTES, Structure, segments_before_notes, structure_of
 from drivers.hl7.wire.definitions import SEGMENTS
 
 _PATIENT: Final = "PID"
@@ -27,7 +27,7 @@ _EXTENDED: Final = {
 CONTINUATION: Final = "ADD"  # holds the rest of the preceding segment
 # Annotations after these segments belong to the enclosing group.
 _NEVER_ANNOTATED: Final = frozenset({"SFT", "UAC", "EVN", "MSA", "ERR", "ARV", "TQ1", "RXR"})
-_OUTSIDE_ORDERS: Final = frozenset({"MSH", "PID", "NK1", "PV1"})
+_OUTSIDE_ORDERS: Final = frozenset({"MSH", "PID", "NK1", "PV1", "NTE"})
 _MAJOR: Final = frozenset({_PATIENT, *_ORDER, "SPM"})
 
 
@@ -61,11 +61,33 @@ class _Group:
         return name in self.structure.members
 
 
+def _annotated_positions(names: Sequence[str], code: str) -> list[int]:
+    """Return the positions of the segments that own the annotations up to the next of these positions."""
+    owner, between = segments_before_notes(code)
+    skipped = {*_ATTACHED, *_EXTENDED, *_NEVER_ANNOTATED, CONTINUATION}
+    positions = [0]
+    for at, name in enumerate(names[1:], 1):
+        if (
+            name in SEGMENTS
+            and name not in skipped
+            and not (name in between and names[positions[-1]] == owner)
+        ):
+            positions.append(at)
+    last = positions[-1]
+    if code in WITH_FINAL_NOTES and names[last] not in {"OBR", "OBX"} and "NTE" in names[last:]:
+        positions.append(names.index("NTE", last))  # these notes belong to no segment
+    return positions
+
+
 class Relations:
     """The groups of one message. Segments are identified by position."""
 
-    def __init__(self, names: Sequence[str], structure: Structure) -> None:
-        """`names` has the name of each segment, or an empty string for a line that is not one."""
+    def __init__(self, names: Sequence[str], code: str, event: str) -> None:
+        """`names` has the name of each segment, or an empty string for a line that is not one.
+
+        `code` and `event` are MSH-9.1 and MSH-9.2.
+        """
+        structure = structure_of(code, event)
         self._names: Final = names
         self._known: Final = structure.names
         self._positions: Final[dict[str, list[int]]] = {}
@@ -74,10 +96,7 @@ class Relations:
         self._custom: Final[dict[tuple[_Group, str], list[int]]] = {}  # by possible group and name
         for position, name in enumerate(names):
             self._positions.setdefault(name, []).append(position)
-        skipped = {*_ATTACHED, *_EXTENDED, *_NEVER_ANNOTATED, CONTINUATION}
-        self._annotated: Final = [
-            at for at, name in enumerate(names) if name in SEGMENTS and name not in skipped
-        ]
+        self._annotated: Final = _annotated_positions(names, code)
         self._parse(_Group(structure, None, 0, len(names), {"MSH"}))
         self._index_custom()
 
@@ -110,11 +129,12 @@ class Relations:
         own = self._names[at]
         if own in _ATTACHED or own in _EXTENDED or own == CONTINUATION:
             return
+        is_annotated = self._annotated[bisect_right(self._annotated, at) - 1] == at
         for position in range(at + 1, self._annotations_stop(at)):
             name = self._names[position]
             if name == own:
                 break
-            if own in _EXTENDED.get(name, ()) or (name in _ATTACHED and own not in _NEVER_ANNOTATED):
+            if own in _EXTENDED.get(name, ()) or (name in _ATTACHED and is_annotated):
                 yield position
         group = self._owners[at][0]
         if own == group.structure.leaders[-1] and own not in {_PATIENT, "ORC"}:

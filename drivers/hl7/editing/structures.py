@@ -37,6 +37,16 @@ _GROUPS: Final = {
 _UNPLACED: Final = {"DFT^P11": ("(DG1)", "(GT1)", "(IN1 IN2 (IN3))", "DRG")}  # these occur at two levels
 _HEADER: Final = "MSH EVN MSA UAC QRD QRF QAK QPD SCH MFI (SFT) (ERR)"
 _OTHER: Final = "(RGS (AIS) (AIG) (AIL) (AIP)) (MFE STF LOC CDM OM1 (PRA) (ORG) (AFF) (LAN) (EDU) (CER))"
+# By message code: a segment, then those that may stand between it and its notes, as in `OBR ORC NTE`.
+_BEFORE_NOTES: Final = {
+    "ORU": "PID NK1",  # up to version 2.4
+    "OUL OPU": "OBR ORC",
+    "SRM": "ARQ APR",
+    "MFN PMU": "STF PRA ORG AFF LAN EDU CER",
+}
+_REFERRALS: Final = "REF RRI RQA RPA RQI RPI PIN RQP RQC RCI RCL RPL RPR"
+WITH_FINAL_NOTES: Final = frozenset(_REFERRALS.split())
+"""The message codes whose structure ends with notes on the whole message (chapter 11)."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -57,6 +67,13 @@ def structure_of(code: str, event: str) -> Structure:
     for text in _UNPLACED.get(key, ()):
         patient = patient.replace(text, "")
     return _compile(f"{_HEADER} ({patient} {groups}) {_OTHER}")
+
+
+def segments_before_notes(code: str) -> tuple[str, list[str]]:
+    """Return a segment name, and the segments that may precede its notes in this type of message."""
+    text = next((text for codes, text in _BEFORE_NOTES.items() if code in codes.split()), "")
+    owner, _, between = text.partition(" ")
+    return owner, between.split()
 
 
 @cache

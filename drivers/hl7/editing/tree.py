@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -10,7 +11,6 @@ from drivers.hl7.editing.coding import declared_coding
 from drivers.hl7.editing.lines import split_lines
 from drivers.hl7.editing.paths import ALL, FIELD, REPETITION, SEGMENT, SUBCOMPONENT, Path
 from drivers.hl7.editing.relations import CONTINUATION, AmbiguousError, Relations
-from drivers.hl7.editing.structures import structure_of
 from drivers.hl7.wire.definitions import SEGMENTS
 
 # Limit (HL7): Segments, fields, repetitions and components that the edit of one message splits or visits.
@@ -36,7 +36,9 @@ class Tree:
     def __init__(self, data: bytes) -> None:
         """Raises ValueError if `data` is not exactly one message."""
         lines = split_lines(data)
-        self.delimiters, self.start, segments, self._ends, self.names, self._frame_end, self._doubtful = lines
+        self.delimiters, self.start, segments, self._ends, self.names, self._frame_end = lines[:6]
+        self._doubtful: Final = lines.doubtful
+        self._text_lines: Final = lines.text_lines
         self.segments: Final[Parts] = segments
         self.coding = declared_coding(segments[0], self.delimiters)
         field, component, repetition, _, subcomponent, _ = self.delimiters
@@ -46,7 +48,6 @@ class Tree:
         self._prefixed: Final[dict[str, set[str]]] = {}
         self._relations: Relations | None = None
         self._removed: Final[list[int]] = []  # the standard segments that steps have named
-        self._has_returns: Final = b"\r" in data
         self._budget = PARTS_MAX
 
     def find_segments(self, path: Path, scope: Place | None) -> Sequence[int]:
@@ -119,11 +120,10 @@ class Tree:
     def check_complete(self, path: Path, position: int) -> None:
         """Raise ValueError if the path's field may continue in an ADD segment, or after a line break."""
         after, name = position + 1, self.names[position]
-        is_after_line_feed = after in self._doubtful and self._ends[position] == b"\n"
-        if self.names[after : after + 1] == [""] or (is_after_line_feed and self._has_returns):
+        if after in self._text_lines and self.segments[after] is not None:
             reason = (
-                f"found no segment name at the start of segment {position + 2}, expected one: the sender "
-                f"must escape line breaks, because this line may be the rest of {name}"
+                f"found text or an unknown name at the start of segment {position + 2}, expected a segment: "
+                f"the sender must escape line breaks, because this line may be the rest of {name}"
             )
         elif path.depth > SEGMENT and self._is_continued(position) and self.segments[after] is not None:
             reason = f"found the rest of {name} in an {CONTINUATION} segment, expected a complete {name}"
@@ -140,6 +140,16 @@ class Tree:
                 f"found {count} patients, expected one: use `each: {name}` for all {name} segments, or "
                 f"{name}[1] for the first"
             )
+
+    def is_partly_missing(self, name: str, owners: str) -> bool:
+        """Return whether some of the segments `owners` have a segment `name` in their group, and some not."""
+        results = set()
+        for position in self._present(owners):
+            with suppress(AmbiguousError):
+                found = self._groups().find(name, position, is_removed=False, is_prefix=False)
+                self._spend(1 + len(found))
+                results.add(any(self.segments[at] is not None for at in found))
+        return len(results) > 1
 
     def remove_segment(self, path: Path, position: int) -> None:
         """Remove a segment with its continuations, its notes and the other segments that describe it."""
@@ -194,7 +204,7 @@ class Tree:
     def _groups(self) -> Relations:
         if self._relations is None:
             code, event = (self.text_at(0, 8, component) for component in (0, 1))
-            self._relations = Relations(self.names, structure_of(code, event))
+            self._relations = Relations(self.names, code, event)
         return self._relations
 
     def _join(self, item: bytes | Parts, depth: int) -> bytes:

@@ -152,9 +152,9 @@ def edited(request):
         ([{"set": {"name[+].text": "", "name[-1].family": ""}}], named(family="A"), named(family="A")),
         ([{"copy": {"meta.tag[+].code": "id"}}], patient(), patient()),
         (
-            [{"when": {"name[*].text": "!A"}, "remove": "name"}],
+            [{"when": {"name[*].text": "!A"}, "remove": "name[0]"}],
             patient(name=[{"text": "A"}, {"use": "old"}]),
-            patient(),
+            named(use="old"),
         ),
         (
             [
@@ -254,7 +254,9 @@ def test_a_step_that_cannot_apply_says_why_without_content(edited, step, resourc
         ({"remove": "birthdate"}, "did you mean birthDate?"),
         ({"remove": "entry[*].resource.name[0].famly"}, "did you mean family?"),
         ({"when": {"resourceType": "patient"}, "remove": "name"}, "did you mean Patient?"),
-        ({"when": {"name[*].use": "old"}, "remove": "name[*].text"}, "would change all of them"),
+        ({"when": {"name[*].use": "old"}, "remove": "name[*].text"}, "would change other items"),
+        ({"when": {"name[*].use": "old"}, "remove": "name"}, "would change other items"),
+        ({"when": {"entry[*].link[*].url": "a"}, "each": "link", "remove": "entry"}, "change other items"),
         ({"remove": "Patient.name"}, "a path without Patient"),
         ({"remove": "name.family"}, "name[0] or name[*]"),
         ({"remove": "birthDate[0]"}, "without an index"),
@@ -275,6 +277,37 @@ def test_invalid_steps_are_found_without_a_resource(step, expected):
 def test_the_last_item_cannot_be_changed_after_an_append_that_may_be_skipped(limit):
     with pytest.raises(InvalidEditError, match="existing item if step 1 appends none"):
         edit(b"", {"set": {"name[+].text": "B"}, **limit}, {"set": {"name[-1].use": "old"}})
+
+
+@pytest.mark.parametrize(
+    ("limit", "expected"),
+    [
+        ({"each": "telecom"}, "only the last of the items"),
+        ({"when": {"name[0].text": "!*"}}, "changes between"),
+    ],
+)
+def test_the_same_limit_does_not_always_select_the_appended_item(limit, expected):
+    with pytest.raises(InvalidEditError, match=expected):
+        edit(b"", {"set": {"name[+].text": "B"}, **limit}, {"set": {"name[-1].use": "old"}, **limit})
+
+
+def test_the_last_item_of_a_scope_or_of_another_list_can_be_changed(edited):
+    steps = [
+        {"each": "name", "set": {".given[+]": "A"}},
+        {"each": "name", "set": {".given[-1]": "B"}},
+        {"set": {"contact[0].name.given[-1]": "C"}},
+    ]
+    before = patient(name=[{"text": "T"}], contact=[{"name": {"given": ["D"]}}])
+    after = patient(name=[{"text": "T", "given": ["B"]}], contact=[{"name": {"given": ["C"]}}])
+    assert edited(before, *steps) == after
+
+
+@pytest.mark.parametrize("types", ["!Observation", ["Patient", "Bundle"], "*"])
+@pytest.mark.parametrize("each", ["identifier", "telecom"])
+def test_a_condition_that_admits_bundles_does_not_hide_their_resources(types, each):
+    data = json.dumps(bundle(patient(identifier=[{"value": "1"}], telecom=[{"value": "2"}]))).encode()
+    with pytest.raises(ValueError, match="found a Bundle"):
+        edit(data, {"each": each, "when": {"resourceType": types}, "remove": "."})
 
 
 def test_xml_keeps_comments_prefixes_quotes_and_indentation():

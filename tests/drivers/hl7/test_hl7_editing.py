@@ -207,6 +207,9 @@ UNDECLARED = message("NTE|SECRETé", codec="latin-1")
         (message("OBX|1|TX|||a", "ZYPREXA||F"), {"remove": "Z*"}, "text after a line break"),
         (message("OBX|1|TX|||a\nZIP|SECRET\nb||F"), {"remove": "Z*"}, "text after a line break"),
         (message("OBX|1|TX|||a\nZIP|SECRET||F"), {"set": {"OBX-11": "F"}}, "may be the rest of OBX"),
+        (message("OBX|1|TX|||a", "HIV|||A|||F"), {"set": {"OBX-11": "F"}}, "may be the rest of OBX"),
+        (message("OBX|1|TX|||a\nPID||||||F"), {"set": {"OBX-11": "F"}}, "may be the rest of OBX"),
+        (message("NTE|1||a", "HIV"), {"remove": "NTE"}, "may be the rest of NTE"),
         (b"MSH|^~&|A\rPID|1", {"set": {"PID-5": "a&c"}}, "all four encoding characters"),
         (message(PID), {"copy": {"PID-7": "PID-5"}}, "a time such as"),
         (message("PID|||||||1970"), replace("PID-7", "$", "-01"), "a time such as"),
@@ -221,6 +224,17 @@ def test_a_step_that_cannot_apply_says_why_without_content(data, step, reason):
     with pytest.raises(ValueError, match=re.escape(reason)) as caught:
         edit(data, step)
     assert not re.search("SECRET|ROE|007", str(caught.value))
+
+
+@pytest.mark.parametrize("line", ["MSH||||||F", "MSH", "PID||||||F"])
+def test_a_line_of_text_is_not_a_second_message_or_patient(line):
+    data = message("PID|1", f"OBX|1|TX|||a\n{line}")
+    assert edit(data, {"set": {"PID-1": "2"}}) == data.replace(b"PID|1", b"PID|2")
+
+
+def test_a_segment_after_a_text_is_still_a_segment():
+    data = message("OBX|1|TX|||a", "SPM||||UR", "NTE|1||a", "XYZ|1")
+    assert edit(data, {"remove": ["XYZ", "SPM"]}) == message("OBX|1|TX|||a")
 
 
 @pytest.mark.parametrize(
