@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice, takewhile
 from typing import Final, TypeAlias, TypeVar
 
@@ -199,7 +199,7 @@ class DocumentOperations:
         return stored
 
     async def replay(self, name: str, query: DocumentQuery) -> int:
-        """Queue the matching documents again, in order, whether or not they were delivered.
+        """Queue the matching documents again, in order of arrival, whether or not they were delivered.
 
         Return the count.
         """
@@ -210,15 +210,14 @@ class DocumentOperations:
                 f"found {len(matches) + left_out} documents, expected at most {REPLAY_MAX} per replay"
             )
         store, _ = self._service.require_open()
-        positions = {match.position for match in matches}
-        if positions and self._service.has_edits(name):
-            await self._check_routed(name, set(positions))
+        if self._service.has_edits(name):
+            await self._check_routed(name, matches)
         count = 0
         receipt = None
-        records = self._service.documents(after=_before(min(positions))) if positions else iter(())
+        records = self._records(matches)
 
         def next_chunk() -> list[tuple[StoredDocument, Translation | None]]:
-            return [(stored, self._translate(stored, name)) for stored in _next_batch(records, positions)]
+            return [(stored, self._translate(stored, name)) for stored in islice(records, _CHUNK)]
 
         while chunk := await self._service.finder.run(next_chunk):
             for stored, translation in chunk:
@@ -234,12 +233,22 @@ class DocumentOperations:
             await wait_committed(receipt, store)
         return count
 
-    async def _check_routed(self, name: str, positions: set[Position]) -> None:
+    def _records(self, matches: Iterable[DocumentMatch]) -> Iterator[StoredDocument]:
+        """Yield a record of each document that is still stored, in the order of `matches`. Blocks.
+
+        Dead-lettering and resending append copies in another order. Reading the originals takes one pass.
+        """
+        originals, copies = _RecordFinder(self._service), _RecordFinder(self._service)
+        for match in matches:
+            if stored := originals.find(match.id) or copies.find(match.position):
+                yield stored
+
+    async def _check_routed(self, name: str, matches: Iterable[DocumentMatch]) -> None:
         """Refuse a replay of documents that would be dead-lettered because no route selects their edit."""
-        records = self._service.documents(after=_before(min(positions)))
+        records = self._records(matches)
 
         def check_batch() -> bool:
-            batch = _next_batch(records, positions)
+            batch = list(islice(records, _CHUNK))
             for stored in batch:
                 if self._needs_route(name, stored.document.type) and self._translate(stored, name) is None:
                     raise DocumentOperationError(
@@ -375,17 +384,24 @@ class DocumentOperations:
         return queue
 
 
-def _next_batch(records: Iterator[StoredDocument], positions: set[Position]) -> list[StoredDocument]:
-    """Return the next batch of records whose position is in `positions`, and remove those from the set.
+class _RecordFinder:
+    """Reads records by position. Ascending positions share one pass over the journal."""
 
-    Blocks.
-    """
-    chunk: list[StoredDocument] = []
-    while positions and len(chunk) < _CHUNK and (stored := next(records, None)) is not None:
-        if stored.position in positions:
-            positions.remove(stored.position)
-            chunk.append(stored)
-    return chunk
+    def __init__(self, service: DocumentService) -> None:
+        self._service: Final = service
+        self._records: Iterator[StoredDocument] = iter(())
+        self._wanted: Position | None = None
+        self._current: StoredDocument | None = None
+
+    def find(self, position: Position) -> StoredDocument | None:
+        """Return the record at a position, or None if it was deleted. Blocks."""
+        if self._wanted is None or position < self._wanted:
+            self._records = self._service.documents(after=_before(position))
+            self._current = next(self._records, None)
+        self._wanted = position
+        while self._current is not None and self._current.position < position:
+            self._current = next(self._records, None)
+        return self._current if self._current is not None and self._current.position == position else None
 
 
 def _before(position: Position) -> Position:

@@ -14,6 +14,7 @@ from gateway.features.documents.renamed import Rename
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.store import DocumentStore
+from gateway.features.documents.superseded import versioned_object
 from gateway.features.documents.translation import Translation
 
 T = TypeVar("T")
@@ -124,20 +125,24 @@ class Rerouting:
     def _missed_documents(
         self, store: DocumentStore, end: Position
     ) -> Iterator[tuple[StoredDocument, dict[str, Translation]]]:
-        """Yield each document with the destinations that lack it. Blocks."""
-        resent = {
-            (stored.origin, self._name_of(name))
-            for stored in store.documents(after=self._after)
-            if stored.origin is not None
-            for name in stored.destinations
-        }
+        """Yield each document with the destinations that lack it and have no later version. Blocks."""
+        resent: set[tuple[Position, str]] = set()
+        latest: dict[tuple[str, str], Position] = {}  # (object, destination) → ID of the latest version
+        for stored in store.documents(after=self._after):
+            for name in map(self._name_of, stored.destinations):
+                if stored.origin is not None:
+                    resent.add((stored.origin, name))
+                if object_id := versioned_object(stored):
+                    latest[object_id, name] = max(stored.id, latest.get((object_id, name), stored.id))
         for stored in takewhile(lambda stored: stored.position <= end, store.documents(after=self._after)):
             if _is_original(stored):
                 served = {*map(self._name_of, stored.destinations), *excluded_by(stored.note)}
                 missing = {
                     name: translation
                     for name, translation in self._route(store, stored).items()
-                    if name not in served and (stored.id, name) not in resent
+                    if name not in served
+                    and (stored.id, name) not in resent
+                    and latest.get((versioned_object(stored), name), stored.id) <= stored.id
                 }
                 if missing:
                     yield stored, missing

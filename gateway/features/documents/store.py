@@ -34,6 +34,8 @@ from gateway.features.documents.records import (
     REFUSED,
     StoredDocument,
     check_name,
+    excluded_by,
+    exclusion_note,
     from_record,
     stream_name,
     to_batch,
@@ -299,6 +301,7 @@ class DocumentStore:
         if missing is not None and repeat_to:
             missing = tuple(name for name in names if name in missing or name in repeat_to)
         if missing:
+            note = exclusion_note({*excluded_by(note), *names} - {*missing})  # a rollback must not add them
             names, stream, queues = (
                 missing,
                 stream_name(missing),

@@ -14,7 +14,8 @@ HAD_LATER_VERSION: Final = "$had_later_version"
 _PROCEDURE_STEP: Final = "1.2.840.10008.3.1.2.3.3"  # its messages share a UID, but add to each other
 
 
-def _object_id(stored: StoredDocument) -> str:
+def versioned_object(stored: StoredDocument) -> str:
+    """Return the ID of the object of which a document is a version, or an empty string."""
     return "" if stored.fields.get("SOPClassUID") == _PROCEDURE_STEP else stored.fields.get(OBJECT_ID, "")
 
 
@@ -32,17 +33,17 @@ class LatestVersions:
     def read(self, dead_letters: Iterable[StoredDocument], journal: Iterable[StoredDocument]) -> None:
         """Find the latest versions. Blocks. `journal` is read only if a dead letter can have versions."""
         for stored in dead_letters:
-            if object_id := _object_id(stored):
+            if object_id := versioned_object(stored):
                 self._latest[object_id] = stored.id, stored.document.digest
         for stored in journal if self._latest else ():
             self._first_stored = min(self._first_stored, stored.position)
-            object_id = _object_id(stored)
+            object_id = versioned_object(stored)
             if object_id in self._latest and not self._queues.isdisjoint(stored.destinations):
                 self._latest[object_id] = max(self._latest[object_id], (stored.id, stored.document.digest))
 
     def is_superseded(self, stored: StoredDocument) -> bool:
         """Return whether different content with the same object ID arrived after this dead letter."""
-        if not (object_id := _object_id(stored)):
+        if not (object_id := versioned_object(stored)):
             return False
         latest = self._latest.get(object_id)
         if latest is None:  # dead-lettered since `read`

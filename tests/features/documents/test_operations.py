@@ -143,6 +143,25 @@ def test_replay_keeps_the_order_and_does_not_duplicate_list_entries(tmp_path: Pa
     run_with_site(tmp_path, work)
 
 
+@pytest.mark.parametrize(("resent", "deleted"), [((2, 0), 0), ((1, 2, 0), 2), ((2, 0, 3, 1), 4)])
+def test_replay_follows_the_order_of_arrival(tmp_path: Path, resent: tuple[int, ...], deleted: int) -> None:
+    """Later records of a document do not move it, even if retention has deleted its first one."""
+
+    async def work(site: Site) -> None:
+        await site.put(*"1234")
+        documents, _ = await site.operations.find(DocumentQuery())
+        for index in resent:
+            await site.operations.replay("archive", DocumentQuery(ids=(documents[index].id,)))
+        await site.until(lambda: not site.waiting() and not site.waiting("archive"))
+        read, first = site.service.documents, (documents[0].id[0], documents[0].id[1] + deleted - 1)
+        site.service.documents = lambda *, after: read(after=max(after, first))
+        assert await site.operations.replay("lab", DocumentQuery()) == 4
+        await site.until(lambda: not site.waiting())
+        assert "".join(site.lab) == "12341234"
+
+    run_with_site(tmp_path, work)
+
+
 def test_queue_of_a_removed_destination_can_be_discarded(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
         site.respond = unreachable

@@ -188,6 +188,34 @@ def test_only_a_rollback_reroutes_documents(tmp_path: Path, end: str, expected: 
     asyncio.run(main())
 
 
+@pytest.mark.parametrize(
+    ("arrivals", "expected"),
+    [("A A", "A"), ("A A B", "AB"), ("a B", "B"), ("a B c", "BC"), ("a b", "AB")],
+)
+def test_a_rollback_sends_no_duplicate_or_superseded_object(
+    tmp_path: Path, arrivals: str, expected: str
+) -> None:
+    """The wrong routes omit `lab` for the versions in lower case. `archive` also gets duplicates."""
+
+    async def main() -> None:
+        site = Site(tmp_path)
+        await site.start(GOOD)
+        site.start_pending_change()
+        for version in arrivals.split():
+            await site.reload({"archive": "*", "lab": "*" if version.isupper() else "json"})
+            await site.service.accept(
+                Document.of("text", version.upper().encode()),
+                fields={"SOPInstanceUID": "1.2.3"},
+                repeated_within_ns=1 << 62,
+                repeat_to=["archive"],
+            )
+        site.record.roll_back("nobody confirmed it")
+        await site.reload(GOOD)
+        assert (await site.finish())["lab"] == expected.encode()
+
+    asyncio.run(main())
+
+
 def test_documents_delivered_to_a_removed_destination_are_not_resent(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
