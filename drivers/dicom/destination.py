@@ -30,7 +30,7 @@ from drivers.dicom.process import (
 from drivers.dicom.versions import OpenVersions, Version, read_identity
 from gateway.aio.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
-from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
+from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument, WaitsForEarlierVersion
 from gateway.core.errors import LinkError
 from gateway.core.poison import PoisonInputError
 
@@ -102,7 +102,7 @@ class DicomDestination:
         instance, series = await self._thread.run(lambda: read_identity(document))
         try:
             if self._versions.must_wait(instance, document):
-                raise _postpone_error(LinkError("an earlier version of this object must be delivered first"))
+                raise _postpone_error(WaitsForEarlierVersion())
             if self._out_of_resources.should_skip(document.id, series):
                 raise _postpone_error(LinkError(self._last_failure))
             rejection = await self._send(document, series)

@@ -27,7 +27,12 @@ from gateway.aio.http.async_client import StreamedBody
 from gateway.aio.http.client_session import HttpResponse
 from gateway.client.web_client import LoginError, WebClient
 from gateway.config.document_models import DestinationModel
-from gateway.core.document_transport import ArchivedContent, ConfirmationFollows, OutgoingDocument
+from gateway.core.document_transport import (
+    ArchivedContent,
+    ConfirmationFollows,
+    OutgoingDocument,
+    WaitsForEarlierVersion,
+)
 from gateway.core.errors import LinkError
 from gateway.core.poison import PoisonInputError
 
@@ -68,11 +73,9 @@ class StowDestination:
         if identity.sop_class == PROCEDURE_STEP:
             return "found a procedure step, expected an object that an archive can store"
         if self._versions.must_wait(identity.instance, document):
-            raise self._postpone(
-                identity, document, "an earlier version of this object must be delivered first"
-            )
+            raise self._postpone(identity, document, WaitsForEarlierVersion())
         if self._failures.should_skip(document.id, identity.series):
-            raise self._postpone(identity, document, self._last_failure)
+            raise self._postpone(identity, document, LinkError(self._last_failure))
         try:
             rejection = await self._deliver(document, identity.instance)
         except _AmbiguousError as error:
@@ -83,7 +86,7 @@ class StowDestination:
             if action is Action.RETRY:
                 raise
             if action is Action.POSTPONE:
-                raise self._postpone(identity, document, str(error)) from None
+                raise self._postpone(identity, document, LinkError(str(error))) from None
             rejection = f"this object keeps failing while others are stored: {error}"
         if rejection is None:
             self._failures.record_success(document.id)
@@ -101,11 +104,13 @@ class StowDestination:
         if client is not None:
             client.close()
 
-    def _postpone(self, identity: Identity, document: OutgoingDocument, reason: str) -> ConfirmationFollows:
+    def _postpone(
+        self, identity: Identity, document: OutgoingDocument, error: LinkError
+    ) -> ConfirmationFollows:
         """Return the exception that makes the queue retry an object later and send others meanwhile."""
         self._versions.keep(identity.instance, document)
         outcome: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
-        outcome.set_exception(LinkError(reason))
+        outcome.set_exception(error)
         outcome.exception()  # avoids a warning if it is never awaited
         return ConfirmationFollows(outcome)
 

@@ -23,6 +23,12 @@ class HoldQueue(LinkError):
     """
 
 
+class WaitsForEarlierVersion(LinkError):
+    """Raised by the confirmation of a `ConfirmationFollows` if the document has not been sent, because an
+    earlier version of it is still queued. It is retried later, and this is not reported as a failure.
+    """
+
+
 class ConfirmationFollows(Exception):  # not an error: sending continues with the next documents
     """Raised by `DocumentDestination.send` when the document has arrived but will be accepted or rejected
     later.
@@ -41,6 +47,19 @@ class ConfirmationFollows(Exception):  # not an error: sending continues with th
         super().__init__("confirmation pending")
         self.answer = confirmation
         self.is_stored = is_stored
+
+
+@runtime_checkable
+class SizedChunks(Protocol):
+    """Chunks of a known total size. The intake stores a large document without buffering its start."""
+
+    def __iter__(self) -> Iterator[bytes]:
+        """Yield the chunks. May block."""
+        ...
+
+    def size_bytes(self) -> int:
+        """Return the expected total size. May block."""
+        ...
 
 
 class DocumentIntake(Protocol):

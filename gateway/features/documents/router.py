@@ -16,6 +16,7 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.document import Document
 from gateway.core.document_envelope import NO_ENVELOPE, sender_envelope
+from gateway.core.document_transport import SizedChunks
 from gateway.core.errors import InvariantError, StorageError
 from gateway.disk.database import storage_errors
 from gateway.disk.filesystem import RealFileSystem
@@ -54,6 +55,7 @@ class QueueStatus(msgspec.Struct, frozen=True, kw_only=True):
     trouble: str  # the delivery error; empty while delivery works
     unconfirmed: int = 0  # waiting documents that were sent and await confirmation
     awaiting_confirmation: int = 0  # like `unconfirmed`, but excluding parallel sends in progress
+    held_back: int = 0  # counted in both, but not sent yet: an earlier version of the object goes first
 
 
 class DocumentService:
@@ -178,10 +180,11 @@ class DocumentService:
         def read() -> Document:
             start: list[bytes] = []
             size, remaining = 0, iter(chunks)
+            expected = chunks.size_bytes() if isinstance(chunks, SizedChunks) else 0
             for chunk in remaining:
                 start.append(chunk)
                 size += len(chunk)
-                if size > store.settings.inline_bytes_max:
+                if max(size, expected) > store.settings.inline_bytes_max:
                     break
             else:
                 return Document.of(type_, b"".join(start))  # joining a single chunk does not copy it
@@ -429,6 +432,7 @@ class DocumentService:
                     trouble="" if sender is None else sender.trouble or sender.unconfirmed_reason,
                     unconfirmed=queue.unconfirmed,
                     awaiting_confirmation=0 if sender is None else sender.awaiting_confirmation,
+                    held_back=0 if sender is None else sender.held_back,
                 )
 
     def levels(self) -> tuple[Level, ...]:

@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 from gateway.aio.backoff import Backoff
 from gateway.aio.cancellation import CancelledAfterStoring
 from gateway.aio.threads import Worker
-from gateway.core.document_transport import ConfirmationFollows, HoldQueue, OrderKeys
+from gateway.core.document_transport import ConfirmationFollows, HoldQueue, OrderKeys, WaitsForEarlierVersion
 from gateway.core.errors import LinkError, RemoteProtocolError, StorageError, StorageFull
 from gateway.core.ports import Receipt
 from gateway.disk.record import Position
@@ -93,6 +93,7 @@ class DocumentSender:
         self._remaining_parts: Final = left
         self.trouble = ""  # why the last attempt failed; empty while delivery works
         self.unconfirmed_reason = ""  # why the last confirmation failed; empty while they succeed
+        self.held_back = 0  # documents that are waiting for an earlier version and have not been sent
         self._confirmations: Final[dict[asyncio.Task[None], Delivery]] = {}
         self._store: Final = store
         self._queue: Final = queue
@@ -312,7 +313,7 @@ class DocumentSender:
             self._unfinished[position] = True
             return str(error) or "timed out waiting for a response"
         else:
-            if self.unconfirmed_reason and not self._confirmations:  # the retry got a direct response
+            if len(self._confirmations) == self.held_back:  # the retry got a direct response
                 self.unconfirmed_reason = ""
                 self._confirmation_backoff.reset()
         del self._unfinished[position]
@@ -332,6 +333,12 @@ class DocumentSender:
             await wait_committed(self._complete_delivery(delivery, rejection), self._store)
         except HoldQueue as error:
             self._hold(str(error))
+        except WaitsForEarlierVersion:
+            self.held_back += 1
+            try:
+                await self._pause_unconfirmed()
+            finally:
+                self.held_back -= 1
         except (LinkError, RemoteProtocolError, TimeoutError, StorageFull) as error:
             if not self.unconfirmed_reason:
                 _log.warning(

@@ -27,9 +27,11 @@ def queue_view(
 ) -> DocumentQueueView:
     """Return the API view of one destination's queue."""
     state: QueueState = "waiting" if queue.trouble else "ok"
-    reason = queue.trouble or (
-        f"{queue.unconfirmed} sent, awaiting confirmation" if queue.unconfirmed else ""
+    pending = (
+        (queue.unconfirmed - queue.held_back, "sent, awaiting confirmation"),
+        (queue.held_back, "waiting for an earlier version"),
     )
+    reason = queue.trouble or "; ".join(f"{count} {text}" for count, text in pending if count > 0)
     if queue.held is not None:
         state, reason = "held", queue.held
     if not queue.is_configured:

@@ -14,7 +14,7 @@ from drivers.dicom.destination import DicomDestination
 from drivers.dicom.out_of_resources import POSTPONED_MAX, Action, OutOfResources
 from drivers.dicom.versions import OpenVersions
 from gateway.core.document import Document
-from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
+from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument, WaitsForEarlierVersion
 from gateway.core.errors import LinkError
 from tests.drivers.dicom.sample_image import IMAGE
 
@@ -51,15 +51,17 @@ def test_a_correction_waits_for_the_earlier_version(tmp_path: Path) -> None:
         for patient in "aaabab":
             try:
                 outcomes.append(await destination.send(version(patient)))
-            except (LinkError, ConfirmationFollows):
+            except LinkError:
                 outcomes.append("queued")
+            except ConfirmationFollows as later:
+                outcomes.append(type(later.answer.exception()))
         destination.close()
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
         return outcomes
 
     try:
         assert asyncio.run(work())[3:] == [
-            "queued",
+            WaitsForEarlierVersion,
             None,
             "the archive responded with status 0111: duplicate SOP instance",
         ]

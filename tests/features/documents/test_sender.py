@@ -7,12 +7,15 @@ from __future__ import annotations
 import asyncio
 import errno
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 
-from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.document_transport import ConfirmationFollows, WaitsForEarlierVersion
 from gateway.core.errors import LinkError, StorageError
+from gateway.features.documents.router import DocumentService
 from gateway.features.documents.sender import DocumentSender, wait_committed
+from gateway.features.documents.views import queue_view
 from tests.disk.faulty import FaultyFile, FaultyFileSystem
 from tests.features.documents.sending_rig import Peer, while_sending
 from tests.features.documents.support import Bench, message
@@ -265,6 +268,33 @@ def test_error_while_waiting_for_a_confirmation_loses_nothing() -> None:
         assert bench.store.queues["lab"].waiting == 0
 
     run(main())
+
+
+def test_waiting_for_an_earlier_version_is_not_a_failure(caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        bench, first, second = Bench(FaultyFileSystem()), asyncio.Future(), asyncio.Future()
+        second.set_exception(WaitsForEarlierVersion())
+        peer = Peer(ConfirmationFollows(first), ConfirmationFollows(second))
+        for text in "12":
+            bench.put(text, "lab")
+
+        async def work(sender: DocumentSender) -> None:
+            def state() -> tuple[str, str]:
+                queues = DocumentService._status(SimpleNamespace(senders={"lab": sender}), bench.store)
+                queue = next(queue for queue in queues if queue.name == "lab")
+                view = queue_view(queue, driver="dicom", now_ns=0, counters={})
+                return view.state, view.reason
+
+            await asyncio.sleep(0.2)
+            assert state() == ("ok", "1 sent, awaiting confirmation; 1 waiting for an earlier version")
+            first.set_result(None)
+            await asyncio.sleep(5)
+            assert (state(), bench.store.queues["lab"].delivered) == (("ok", ""), 2)
+
+        await while_sending(bench, peer, work)
+
+    run(main())
+    assert "not confirmed" not in caplog.text
 
 
 def test_direct_response_to_a_retry_clears_the_failed_confirmation_reason() -> None:
