@@ -54,7 +54,7 @@ REQUEST_TIMEOUT_S: Final = 10.0  # time allowed for a caller's association reque
 IDLE_S: Final = 60.0  # idle time before a process without callers is stopped
 RETRY_S: Final = 5.0
 _WARNINGS_SHOWN: Final = 20  # keep the newest warnings about incomplete worklist responses
-CHUNK_BYTES: Final = 1 << 20
+CHUNK_BYTES: Final = 1 << 17
 REJECTING_MAX: Final = 50  # concurrent rejections with a reason; further callers are just disconnected
 
 
@@ -114,11 +114,7 @@ class DicomReceiver:
             listener_socket.close()
             RECEIVERS.discard(self)
             self.bound = self._intake = None
-            if self._reports:
-                _log.warning(
-                    "pending storage commitment requests get no report; modalities must repeat them",
-                    extra={"listen": str(self._model.listen), "requests": self._reports},
-                )
+            self._abandon_reports()
             if self._process is not None:
                 self._process.stop("the gateway is stopping")
 
@@ -261,6 +257,13 @@ class DicomReceiver:
                 "DICOM association rejected (repeats are not logged)", extra={"peer": host, "reason": reason}
             )
 
+    def _log_unreported(self, title: str, reason: str) -> None:
+        if self._peer_log.is_due(title, reason, time.monotonic_ns()):
+            _log.warning(
+                "a storage commitment report was not delivered (repeats are not logged)",
+                extra={"to": title, "reason": reason},
+            )
+
     # The child process
 
     async def _ensure_process(self, intake: DocumentIntake) -> DicomProcess:
@@ -268,7 +271,6 @@ class DicomReceiver:
             process = self._process
             if process is None or process.lost.done():
                 self._release_callers()
-                self._reports = 0
                 model = self._model
                 settings: Message = {
                     "role": "receive",
@@ -301,6 +303,15 @@ class DicomReceiver:
     def _release_callers(self) -> None:
         self._associations.end_all()
         self._rejected.clear()
+        self._abandon_reports()
+
+    def _abandon_reports(self) -> None:
+        if self._reports:
+            _log.warning(
+                "pending storage commitment requests get no report; modalities must repeat them",
+                extra={"listen": str(self._model.listen), "requests": self._reports},
+            )
+        self._reports = 0
 
     async def _end_idle_process(self) -> None:
         idle = 0
@@ -322,6 +333,9 @@ class DicomReceiver:
             if message["reason"] != self.trouble:
                 _log.warning("cannot receive DICOM objects", extra={"reason": message["reason"]})
             self.trouble = message["reason"]
+            return None
+        if message.get("tell") == "unreported":
+            self._log_unreported(message["to"], message["reason"])
             return None
         if message.get("tell") == "skipped":
             self._record_skipped(message["by"], message["count"], message["reason"])
@@ -353,13 +367,18 @@ class DicomReceiver:
             return OUT_OF_RESOURCES
         try:
             await self._intake.accept(
-                _chunks(path), sender=by, is_repetition_possible=True, envelope=envelope
+                _FileChunks(path), sender=by, is_repetition_possible=True, envelope=envelope
             )
         except ValueError as error:
             _log.warning("DICOM object rejected", extra={"from": by, "reason": str(error)})
             return DOES_NOT_MATCH_CLASS
         except (StorageError, OSError) as error:
             self.trouble = str(error)
+            if self._peer_log.is_due("", type(error).__name__, time.monotonic_ns()):
+                _log.warning(
+                    "cannot store a DICOM object (repeats are not logged)",
+                    extra={"from": by, "reason": self.trouble},
+                )
             return OUT_OF_RESOURCES
         self.trouble = ""
         self._index.wake()
@@ -396,10 +415,19 @@ def _texts(callers: Mapping[str, Iterable[Network]]) -> dict[str, list[str]]:
     return {title: [str(network) for network in networks] for title, networks in callers.items()}
 
 
-def _chunks(path: Path) -> Iterator[bytes]:
-    with path.open("rb") as file:
-        while chunk := file.read(CHUNK_BYTES):
-            yield chunk
+class _FileChunks:
+    """The `SizedChunks` of a file."""
+
+    def __init__(self, path: Path) -> None:
+        self._path: Final = path
+
+    def __iter__(self) -> Iterator[bytes]:
+        with self._path.open("rb") as file:
+            while chunk := file.read(CHUNK_BYTES):
+                yield chunk
+
+    def size_bytes(self) -> int:
+        return self._path.stat().st_size
 
 
 async def _peek(caller: socket.socket, size: int) -> bytes:

@@ -19,6 +19,7 @@ from pynetdicom.association import Association
 from pynetdicom.presentation import build_context
 
 from drivers.dicom.child.callers import caller_of
+from drivers.dicom.child.channel import Message
 from drivers.dicom.child.commitments import INSTANCE, PROCESSING_FAILURE
 from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.committed import NO_SUCH_OBJECT, CommittedObjects, record_received
@@ -30,6 +31,8 @@ REPORT_DELAY_S: Final = 0.2  # delay so that the N-ACTION response is sent first
 POLL_S: Final = 0.5
 POLL_MAX_S: Final = 60.0  # maximum poll interval for long-pending requests
 RETRY_S: Final = 10.0
+_NO_ADDRESS: Final = "the modality has closed its association: add its AE title and address to `report_to`"
+_UNREACHABLE: Final = "the modality did not accept the report: check its address in `report_to`"
 
 
 class _Request:
@@ -68,16 +71,16 @@ class CommitmentReports:
     """Handles the storage commitment requests of one source. One thread polls all pending requests."""
 
     def __init__(
-        self, ae: WaitingAE, rights: Rights, settings: Mapping[str, Any], pending: Callable[[int], None]
+        self, ae: WaitingAE, rights: Rights, settings: Mapping[str, Any], notify: Callable[[Message], None]
     ) -> None:
-        """`pending(count)` is called whenever the number of outstanding reports changes."""
+        """`notify` gets the number of outstanding reports when it changes, and each undeliverable report."""
         self._ae: Final = ae
         self._rights: Final = rights
         self._folder: Final = Path(settings["state"]) / "dicom"
         self.has_archive = False  # whether any destination uses storage commitment
         self._within_s: Final[float] = settings["commit_within_s"]
         self._addresses: Final = {title: (host, port) for title, host, port in settings["report_to"]}
-        self._pending: Final = pending
+        self._notify: Final = notify
         self._lock: Final = threading.Lock()
         self._requests: Final[set[_Request]] = set()
         self._is_polling = False
@@ -97,7 +100,7 @@ class CommitmentReports:
         request = _Request(event.assoc, caller.title.strip(), event.action_information, within_s)
         with self._lock:
             self._requests.add(request)
-            self._pending(len(self._requests))
+            self._notify({"tell": "pending", "count": len(self._requests)})
             if not self._is_polling:
                 self._is_polling = True
                 threading.Thread(target=self._poll, daemon=True).start()
@@ -135,12 +138,20 @@ class CommitmentReports:
 
     def _report(self, request: _Request) -> None:
         """Send a request's report, and retry later if the modality is unreachable."""
-        if self._send_report(request) or time.monotonic() >= request.discard_at:
-            with self._lock:
-                self._requests.discard(request)
-                self._pending(len(self._requests))
-        else:
-            request.poll_at = time.monotonic() + RETRY_S
+        try:
+            is_delivered = self._send_report(request)
+        except (OSError, RuntimeError):  # the host name is unknown, or the association has just ended
+            is_delivered = False
+        if not is_delivered:
+            may_retry = request.association.is_established or request.title in self._addresses
+            if may_retry and time.monotonic() < request.discard_at:
+                request.poll_at = time.monotonic() + RETRY_S
+                return
+            reason = _UNREACHABLE if may_retry else _NO_ADDRESS
+            self._notify({"tell": "unreported", "to": request.title, "reason": reason})
+        with self._lock:
+            self._requests.discard(request)
+            self._notify({"tell": "pending", "count": len(self._requests)})
 
     def _send_report(self, request: _Request) -> bool:
         report, association = request.report(), request.association
@@ -149,7 +160,7 @@ class CommitmentReports:
             status, _ = association.send_n_event_report(report, kind, COMMITMENT, INSTANCE)
             return "Status" in status
         if request.title not in self._addresses:
-            return True  # disconnected, and no report address is configured
+            return False
         outgoing = self._ae.associate(
             *self._addresses[request.title],
             contexts=[build_context(COMMITMENT)],

@@ -66,7 +66,7 @@ class Receiving:
         handlers: list[Any] = [(evt.EVT_C_STORE, self._store)]
         ae.add_supported_context(COMMITMENT, scu_role=True, scp_role=True)  # for reports from archives
         handlers.append((evt.EVT_N_EVENT_REPORT, self._on_commitment_report))
-        self._reports: Final = CommitmentReports(ae, self._rights, settings, self._on_pending_reports)
+        self._reports: Final = CommitmentReports(ae, self._rights, settings, self._notify_of_reports)
         handlers.append((evt.EVT_N_ACTION, self._reports.handle_request))
         searches: dict[str, Any] = {}  # C-FIND handler by SOP class
         if settings["index"]:
@@ -179,9 +179,9 @@ class Receiving:
         self._channel.notify({"tell": "report", **read_report(event)})
         return 0, None
 
-    def _on_pending_reports(self, count: int) -> None:
+    def _notify_of_reports(self, message: Message) -> None:
         with contextlib.suppress(ConnectionError):  # the source was stopped
-            self._channel.notify({"tell": "pending", "count": count})
+            self._channel.notify(message)
 
     def _on_disconnected(self, address: tuple[str, int], reason: str) -> None:
         if self.connections.is_closed:  # the folder may already belong to this source's successor

@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from contextlib import closing
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from drivers.dicom.child.commitment_reports import CommitmentReports, _Request
 from drivers.dicom.child.waiting import Checkpoint
 from drivers.dicom.committed import CommittedObjects
 from drivers.dicom.config import DicomDestination as Model
+from drivers.dicom.config import DicomSource
 from drivers.dicom.destination import DicomDestination
+from drivers.dicom.receiver import DicomReceiver
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from drivers.folder.config import FolderSource
 from gateway.config.document_models import EndpointSpec
 from gateway.core.document import Document
+from gateway.core.errors import StorageError
 from gateway.features.documents.api import DocumentRequest
 from gateway.features.documents.endpoints import RunningSource
 from gateway.features.documents.records import LANE, id_text
@@ -190,3 +196,53 @@ def test_a_report_just_before_the_next_transfer_does_not_block_the_sender():
     finally:
         checkpoint.set()
         reactor.join()
+
+
+def make_receiver():
+    return DicomReceiver(DicomSource.model_validate({"driver": "dicom", "listen": "127.0.0.1:0"}))
+
+
+@pytest.mark.parametrize(
+    ("report_to", "error", "advice"),
+    [
+        ([], None, "add its AE title"),
+        ([("CT1", "127.0.0.1", 1)], None, "check its address"),
+        ([("CT1", "localhost", 1)], OSError("Name or service not known"), "check its address"),
+    ],
+)
+def test_an_undeliverable_report_is_logged_once(tmp_path, caplog, report_to, error, advice):
+    closed, messages = SimpleNamespace(is_established=False), []
+    reports = CommitmentReports(
+        SimpleNamespace(associate=Mock(return_value=closed, side_effect=error)),
+        None,
+        {"state": tmp_path, "commit_within_s": 0, "report_to": report_to},
+        messages.append,
+    )
+    request = SimpleNamespace(TransactionUID="1.2", ReferencedSOPSequence=[])
+    for _ in range(2):
+        reports._report(_Request(closed, "CT1", request, 0))
+    with closing(make_receiver()) as receiver:
+        receiver.set_state_dir(tmp_path)
+        for message in messages:
+            asyncio.run(receiver._handle(message, None))
+    (record,) = caplog.records
+    assert record.to == "CT1"
+    assert advice in record.reason
+
+
+def test_lost_requests_and_objects_that_cannot_be_stored_are_logged(tmp_path, caplog):
+    async def accept(*_, **__):
+        raise StorageError("disk I/O error")
+
+    async def main(receiver):
+        receiver._intake = SimpleNamespace(accept=accept)
+        await receiver._handle({"tell": "pending", "count": 3}, None)
+        for _ in range(2):
+            receiver._release_callers()  # as after a crash of the DICOM process
+            assert await receiver.store_file(tmp_path / "image", by="CT1") == 0xA700
+
+    with closing(make_receiver()) as receiver:
+        receiver.set_state_dir(tmp_path)
+        asyncio.run(main(receiver))
+    lost, unstored = caplog.records
+    assert (lost.requests, unstored.reason) == (3, "disk I/O error")
