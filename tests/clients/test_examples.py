@@ -134,8 +134,8 @@ def test_dashboard_reads_permitted_keys_until_its_access_expires(storage: Storag
         until(
             lambda: "wards/7/bed-1: pulse 72" in output.read_text(), lambda: f"a pulse: {output.read_text()}"
         )
-        end = datetime.now(UTC) + timedelta(seconds=1)
-        storage.app("change", "dashboard", "--until", end.isoformat())
+        end = datetime.now(UTC) + timedelta(seconds=scaled_timeout(1))  # a time in the past is rejected
+        assert "dashboard may" in storage.app("change", "dashboard", "--until", end.isoformat())
         until(lambda: process.poll() is not None, lambda: f"the program to exit: {output.read_text()}")
         assert output.read_text().endswith("access has expired\n")
         assert "wards/8" not in output.read_text()

@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -226,10 +227,19 @@ class Gateway:
         """Return `/v1/points` by name."""
         return {point["name"]: point for point in self.get("/v1/points").json["points"]}
 
+    def await_good(self, pattern: str = "*") -> None:
+        """Wait until all points that match the glob pattern are good. Each request is a separate update."""
+
+        def qualities() -> set[str]:
+            return {point["quality"] for name, point in self.points().items() if fnmatchcase(name, pattern)}
+
+        until(lambda: qualities() == {"good"}, lambda: f"good values of {pattern}, found {qualities()}")
+
     def audit(self, stem: str = "commands") -> list[Any]:
-        """Return the audit records."""
-        files = sorted((self.state / "audit").glob(f"{stem}-*.jsonl"))
-        return [msgspec.json.decode(line) for file in files for line in file.read_bytes().splitlines()]
+        """Return the audit records, except one that the running gateway is still writing."""
+        data = b"".join(map(Path.read_bytes, sorted((self.state / "audit").glob(f"{stem}-*.jsonl"))))
+        complete = data if self.process is None else data[: data.rfind(b"\n") + 1]
+        return [msgspec.json.decode(line) for line in complete.splitlines()]
 
     def await_connected(self, name: str = "broker") -> None:
         """Wait until the uplink is connected."""

@@ -106,7 +106,7 @@ class Storage:
         match = re.search(r"secret: (\S+)", output)
         assert match is not None, output
         self._secrets[name] = match[1]
-        return self._new_token(name)
+        return self._await_token(name)
 
     def _new_token(self, name: str) -> Metadata:
         with grpc.insecure_channel(self.address) as channel:
@@ -116,16 +116,18 @@ class Storage:
 
     def await_applications(self) -> None:
         """Wait until the applications are loaded. After a restart, the platform listens before that."""
+        self._await_token(EVERYTHING)
 
-        def is_loaded() -> bool:
+    def _await_token(self, name: str) -> Metadata:
+        def token_if_loaded() -> Metadata:
             try:
-                return bool(self._new_token(EVERYTHING))
+                return self._new_token(name)
             except grpc.RpcError as error:
                 if error.code() != grpc.StatusCode.UNAVAILABLE:
                     raise
-                return False
+                return ()
 
-        until(is_loaded, lambda: f"a platform that knows its applications: {self.log}")
+        return until(token_if_loaded, lambda: f"a platform that knows its applications: {self.log}")
 
     def credentials(self) -> tuple[str, str]:
         """Return the ID and secret of an application that has all rights."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -38,6 +39,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
     members.start_all()
     storage = Storage(members.gateways[1])
     storage.start()
+    members.gateways[1].await_good("oven/*")
     with storage.channel() as channel:
         stub = GatewayServiceStub(channel)
         yield SimpleNamespace(stub=stub, plant=plant, state=members.gateways[1].state, storage=storage)
@@ -123,12 +125,10 @@ def test_application_receives_only_tags_that_it_currently_may_read(site: SimpleN
             return False
 
         until(is_denied, "the new rights")
-        next(stream)  # already in flight
-        later = [
-            reading.tag
-            for _, response in zip(range(3), stream, strict=False)
-            for reading in response.readings
-        ]
+        site.plant.setpoints[1, 100] = 33  # marks the end of the responses that were already in flight
+        responses = ([(row.tag, row.value.integer) for row in response.readings] for response in stream)
+        marked = next(readings for readings in responses if ("oven/sp", 33) in readings)
+        later = [tag for readings in (marked, *islice(responses, 3)) for tag, _ in readings]
         assert "oven/count" not in later
         stream.cancel()
 

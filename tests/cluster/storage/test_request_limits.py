@@ -47,7 +47,8 @@ class Platform:
     bearer: str
 
     async def call(self, path: str, data: bytes, bearer: str = "") -> grpc.StatusCode:
-        call = self.channel.stream_stream(path)(iter([data]), metadata=(("authorization", bearer),))
+        # Not a request stream: the gRPC client loses the status if a rejection crosses a write.
+        call = self.channel.unary_stream(path)(data, metadata=(("authorization", bearer),))
         with contextlib.suppress(grpc.aio.AioRpcError):
             async for _ in call:
                 pass

@@ -60,10 +60,18 @@ def test_application_life_cycle_from_add_to_remove(storage: Storage) -> None:
         write("recipes/7")
         assert error_code_of(lambda: write("results/7")) == grpc.StatusCode.PERMISSION_DENIED
         assert "mes may read,write re*" in storage.app("change", "mes", "--may", "read,write re*")
-        until(lambda: error_code_of(lambda: write("results/7")) is None, "the new right", within_s=2)
+        denied = 1
+
+        def has_new_right() -> bool:
+            nonlocal denied
+            code = error_code_of(lambda: write("results/7"))
+            denied += code == grpc.StatusCode.PERMISSION_DENIED
+            return code is None
+
+        until(has_new_right, "the new right", within_s=2)
         [listed] = [json.loads(line) for line in storage.app("list", "--json").splitlines()]
-        assert (listed["id"], listed["state"], listed["denied"] >= 1) == ("mes", "active", True)
-        sample = 'gateway_storage_denied_calls_total{application="mes"} 1.0'
+        assert (listed["id"], listed["state"], listed["denied"]) == ("mes", "active", denied)
+        sample = f'gateway_storage_denied_calls_total{{application="mes"}} {denied}.0'
         until(lambda: sample in storage.gateway.get("/metrics").body.decode(), "its metrics")
         assert "mes is revoked" in storage.app("revoke", "mes")
         until(lambda: error_code_of(lambda: write("recipes/7")), "its token to be rejected", within_s=2)
@@ -76,7 +84,8 @@ def test_application_life_cycle_from_add_to_remove(storage: Storage) -> None:
         ("add-application", "mes: read,write recipes/*; command press/sp"),
         ("change-application", "mes: may=read,write re*"),
     ]
-    lines = until(lambda: storage.gateway.audit("applications"), "its log-in in the audit")
+    until(lambda: len(storage.gateway.audit("applications")) >= 2, "the login and the denial in the audit")
+    lines = storage.gateway.audit("applications")
     assert [(record["by"], record["did"], record.get("whom"), record.get("why_not")) for record in lines][
         :2
     ] == [
