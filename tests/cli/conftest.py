@@ -8,7 +8,7 @@ from tests.cli.command_rig import Site, configuration
 from tests.dead_port import dead_port
 from tests.system.plant import Plant
 from tests.system.process import Gateway, no_tracebacks
-from tests.system.waiting import Background, until
+from tests.system.waiting import Background
 
 
 @pytest.fixture(scope="module")
@@ -20,7 +20,7 @@ def site(tmp_path_factory):
     (gateway.config_dir / "gateway.yaml").write_text(yaml.safe_dump(configuration(plant.port)))
     try:
         gateway.start()
-        until(lambda: gateway.points()["d1/sp"]["quality"] == "good", "the first values")
+        gateway.await_good()
         yield Site(plant, gateway)
     finally:
         gateway.kill()

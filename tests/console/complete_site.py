@@ -45,6 +45,7 @@ def start_complete_site(folder: Path, plant: Plant) -> Console:
     set_temperature(plant, 21.46)
     site = start_with_documents(folder, plant, change)
     drop(folder / "ward", "admission.hl7", _DOCUMENT)
+    site.gateway.await_good("oven/*")
     return site
 
 

@@ -48,6 +48,7 @@ def whole_site(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
     """A console with a running gateway."""
     site = start_site(tmp_path_factory.mktemp("site"), plant)
+    site.gateway.await_good()
     yield site
     site.kill()
     site.gateway.kill()

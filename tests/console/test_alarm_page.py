@@ -14,9 +14,12 @@ from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 COUNT_TONES = """
-  window.tones = 0;
+  window.tones = [];
   const start = OscillatorNode.prototype.start;
-  OscillatorNode.prototype.start = function (...when) { window.tones += 1; return start.apply(this, when); };
+  OscillatorNode.prototype.start = function (...when) {
+    tones.push(performance.now());
+    return start.apply(this, when);
+  };
 """
 
 
@@ -37,9 +40,8 @@ def test_alarm_is_raised_acknowledged_shelved_and_cleared(
     page.click("#sound:has-text('Sound is off')")  # browsers allow sound only after a click
 
     def tones_in_five_seconds() -> int:
-        before = page.evaluate("tones")
-        page.clock.fast_forward(5000)
-        return page.evaluate("tones") - before
+        page.clock.fast_forward(5000)  # the clock also runs between the calls, so count by the page's time
+        return page.evaluate("tones.filter((time) => performance.now() - time < 5000).length")
 
     assert tones_in_five_seconds() == 0
     plant.setpoints[1, 100] = 180

@@ -29,6 +29,7 @@ DATA += struct.pack(">hHi", -5, 1450, 1_234_567) + b"<b>PUMP 7\0\0\0"
 @pytest.fixture(scope="module")
 def console(plant, tmp_path_factory):
     site = start_site(tmp_path_factory.mktemp("site"), plant)
+    site.gateway.await_good()
     yield site
     site.kill()
     site.gateway.kill()

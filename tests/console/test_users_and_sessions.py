@@ -12,6 +12,8 @@ import pytest
 from websockets.sync.client import connect
 
 from gateway.api.users.store import Role, UserStore
+from gateway.disk.atomic_file import replace_file
+from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import SESSIONS
 from tests.console.api_client import Address, ApiClient
 from tests.console.console_process import PASSWORD, Console
@@ -31,7 +33,7 @@ def users(console: Console) -> Iterator[UserStore]:
     store = UserStore(console.gateway.state)
     before = store.path.read_bytes()
     yield store
-    store.path.write_bytes(before)
+    replace_file(RealFileSystem(), store.path, before, mode=0o600)  # the gateway may be reading it
 
 
 def audit_records(console: Console, stem: str = "access") -> list[dict[str, Any]]:

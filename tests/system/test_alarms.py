@@ -73,7 +73,7 @@ def test_alarms_survive_kill_device_loss_and_reload(
         plant.stop()
         await_state("alarms/d1", "active")
         until(lambda: listed()["d1/sp:high"]["quality"].startswith("bad/"), "the value is not known any more")
-        assert gateway.status()["services"]["alarms"]["urgent"] == 1
+        until(lambda: gateway.status()["services"]["alarms"]["urgent"] == 1, "the urgent alarm")
         plant.setpoints[1, 100] = 50
         plant.start()
         await_state("alarms/d1", "cleared")

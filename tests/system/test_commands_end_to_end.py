@@ -97,6 +97,7 @@ def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
         try:
             gateway.start()
             await_values(gateway)
+            gateway.await_good()
             yield Rig(plant, broker, gateway, station)
         finally:
             gateway.kill()
@@ -307,7 +308,7 @@ def test_a_command_while_its_link_is_down_is_rejected(rig: Rig) -> None:
     assert reply["outcome"] == "rejected"
     assert "offline" in reply["reason"], reply
     rig.plant.start()
-    await_values(rig.gateway)
+    rig.gateway.await_good("d1/*")
     assert 5 not in rig.written(101)[-1:]
 
 

@@ -102,7 +102,7 @@ def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
     gateway = create_gateway(tmp_path_factory.mktemp("http"), site(plant.port, commands=CALLERS))
     try:
         gateway.start()
-        until(lambda: gateway.points()["d1/sp"]["quality"] == "good", "the device to be read")
+        gateway.await_good()
         yield Rig(plant, gateway)
     finally:
         gateway.kill()

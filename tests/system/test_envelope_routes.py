@@ -68,7 +68,7 @@ def test_addresses_of_hl7_over_http_survive_a_kill(
     listed = command(gateway, "list", "--where", "$sender_address=127.0.0.2/31")
     assert [listed.count(f" C{number} ") for number in (1, 2, 3)] == [1, 0, 1]
     assert "expected an IP address" in command(gateway, "list", "--where", "$sender_address=ward", code=1)
-    assert "127.0.0.3" in command(gateway, "log")
+    until(lambda: "127.0.0.3" in command(gateway, "log"), "the sender in the audit log")
     assert gateway.stop()[0] == 0
 
 

@@ -58,6 +58,7 @@ def test_results_reach_the_server_and_a_correction_changes_them(
     config["documents"]["destinations"]["ehr"]["url"] = f"http://127.0.0.1:{server.port}{BASE}"
     gateway = make_gateway(config)
     gateway.start()
+    gateway.await_log(f"127.0.0.1:{port}")  # the source may listen after "gateway runs"
     with socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10)) as lab:
         for id_, value, status in (("1", "10.10", "F"), ("2", "4.1", "C")):
             assert b"MSA|AA|" in send_mllp(lab, REPORT.format(id=id_, value=value, status=status))

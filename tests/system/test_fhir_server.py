@@ -21,6 +21,7 @@ import pytest
 from gateway.features.demo.ports import free_port
 from tests.dead_port import dead_port
 from tests.drivers.fhir.server.fhir_callers import source_keys
+from tests.system.document_rig import count_delivered_files
 from tests.system.fhir_requests import send_request
 from tests.system.process import Gateway
 from tests.system.waiting import until
@@ -124,7 +125,7 @@ def test_acknowledged_resources_are_served_and_forwarded_once(
     _, bundle = send_request(port, tmp_path / "ca.pem", "GET", "Observation?code=urn:lab%7C&_count=100")
     texts = Counter(entry["resource"]["code"]["text"] for entry in bundle["entry"])
     assert texts == {f"K{number}": 1 for number in range(WRITES)}
-    until(lambda: len(list(out.iterdir())) >= WRITES, "every document")
+    until(lambda: count_delivered_files(out).total() >= WRITES, "every document")
     assert gateway.stop()[0] == 0
     assert not re.search(r"\bdoe\b", gateway.logs(), re.IGNORECASE)  # not even the name that was searched for
     arrived = Counter(json.loads(file.read_text())["code"]["text"] for file in out.iterdir())

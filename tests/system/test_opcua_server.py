@@ -136,7 +136,7 @@ def test_client_writes_and_reads_event_history_across_a_restart(
         lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
     )
     assert expected[0] in past_events(gateway, "ns=1;s=d1")
-    assert state_of(gateway, "link mes:certificate ends") == "cleared"
+    until(lambda: state_of(gateway, "link mes:certificate ends") == "cleared", "the alarm to clear")
 
 
 @pytest.mark.long

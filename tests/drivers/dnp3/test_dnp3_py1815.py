@@ -56,12 +56,13 @@ CONFIRMED_WRONGLY = ("withhold_confirmation", "late_confirmation", "wrong_confir
 
 
 @contextlib.asynccontextmanager
-async def master(port: int, *, patience_s: float = 5.0) -> AsyncIterator[Outstation]:
+async def master(port: int, *, timeout_s: float | None = None) -> AsyncIterator[Outstation]:
     from py1815.master import Master
 
+    timeout_s = timeout_s or scaled_timeout(5)
     async with Master() as client:
         yield await client.add(
-            "bay", host="127.0.0.1", port=port, outstation_address=10, response_timeout=patience_s
+            "bay", host="127.0.0.1", port=port, outstation_address=10, response_timeout=timeout_s
         )
 
 
@@ -115,7 +116,7 @@ def test_broadcast_is_executed_and_indicated_in_next_response(port: int) -> None
 
 def test_deliberate_violations_are_ignored_and_harmless(port: int) -> None:
     async def body() -> None:
-        async with master(port, patience_s=0.3) as bay:
+        async with master(port, timeout_s=0.3) as bay:
             for name in WRONG:
                 setattr(bay.deviations, name, True)
                 assert not (await bay.scan("class0")).complete, name
