@@ -27,6 +27,7 @@ _EXTENDED: Final = {
 CONTINUATION: Final = "ADD"  # holds the rest of the preceding segment
 # Annotations after these segments belong to the enclosing group.
 _NEVER_ANNOTATED: Final = frozenset({"SFT", "UAC", "EVN", "MSA", "ERR", "ARV", "TQ1", "RXR"})
+_DOCUMENT: Final = "TXA"  # ends the annotations of its OBX; those after it belong to the order
 _OUTSIDE_ORDERS: Final = frozenset({"MSH", "PID", "NK1", "PV1", "NTE"})
 _MAJOR: Final = frozenset({_PATIENT, *_ORDER, "SPM"})
 
@@ -129,7 +130,7 @@ class Relations:
         own = self._names[at]
         if own in _ATTACHED or own in _EXTENDED or own == CONTINUATION:
             return
-        is_annotated = self._annotated[bisect_right(self._annotated, at) - 1] == at
+        is_annotated = own != _DOCUMENT and self._annotated[bisect_right(self._annotated, at) - 1] == at
         for position in range(at + 1, self._annotations_stop(at)):
             name = self._names[position]
             if name == own:

@@ -125,6 +125,7 @@ def drop(each, *others):
         ("OUL^R22", drop("OBR", "ORC"), "SPM OBR ORC NTE|a OBR|x ORC NTE", "SPM OBR ORC NTE|a"),
         ("REF^I12", {"remove": ["IN1", "PV1"]}, "PID IN1 PV1 PV2 NTE NTE", "PID NTE NTE"),
         ("OUL^R22", {"remove": "OBX"}, "SPM OBR ORC OBX TXA NTE", "SPM OBR ORC TXA NTE"),
+        ("OUL^R22", {"remove": "TXA"}, "SPM OBR ORC OBX TXA NTE", "SPM OBR ORC OBX NTE"),
         ("ORU^R01", {"remove": "PV1"}, "PID PV1 NK1 NTE OBR", "PID NK1 NTE OBR"),
         ("REF^I12", drop("OBX"), "PID OBR OBX OBX|x NTE", "PID OBR OBX"),
         ("ORU^R01", {"remove": "OBX", "when": {"ORC-1": "9"}}, "ORC|x OBR OBX OBX", "ORC|x OBR"),
