@@ -281,11 +281,15 @@ class PlantSoak:
     def _count(self) -> dict[str, int]:
         loop: Any = asyncio.get_running_loop()
         files = [path for path in self._state.rglob("*") if path.is_file() and "audit" not in path.parts]
+        sizes = Counter[bool]()
+        for path in files:
+            sizes["documents" in path.relative_to(self._state).parts] += path.stat().st_size
         counts = {
             "tasks": len(asyncio.all_tasks()),
             "timers": len([timer for timer in loop._scheduled if not timer.cancelled()]),
             "open files": len(os.listdir("/proc/self/fd")),  # noqa: PTH208 - counted at once
-            "journal_bytes": sum(path.stat().st_size for path in files),
+            "journal_bytes": sizes[False],
+            "document_bytes": sizes[True],
             "files": len(files),
         }
         del files

@@ -26,9 +26,15 @@ HOUR_NS: Final = 3600 * 10**9
 MONTH_HOURS: Final = 30 * 24
 WARM_UP: Final = 3  # cycles before comparing: caches fill, and each configuration is loaded twice
 GROWTH_MAX: Final = 1.01  # ratio of the maximum in the last third to the maximum in the first
-SLACK: Final = {"objects": 300, "blocks": 1500, "journal_bytes": 200_000, "audit_bytes": 100_000}
+SLACK: Final = {
+    "objects": 300,
+    "blocks": 1500,
+    "journal_bytes": 200_000,
+    "audit_bytes": 100_000,
+    "document_bytes": 600_000,  # an image of 512 KiB may or may not have expired when a sample is taken
+}
 SLACK_OTHERS: Final = 2
-SHOWN: Final = ("objects", "blocks", "tasks", "timers", "open files", "journal_bytes")
+SHOWN: Final = ("objects", "blocks", "tasks", "timers", "open files", "journal_bytes", "document_bytes")
 QUIET_S: Final = 300  # for deliveries to catch up
 MEASUREMENTS: Final = 3  # measurements per sample
 MEASUREMENT_INTERVAL_S: Final = 1.7  # no scan period is a multiple of this
