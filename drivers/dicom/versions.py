@@ -11,6 +11,7 @@ from drivers.dicom.wire.dataset import read
 from gateway.core.document_transport import OutgoingDocument
 
 HEAD_BYTES: Final = 1 << 20
+_USUAL_HEAD_BYTES: Final = 1 << 16  # enough unless large attributes precede the UIDs
 MISSED_ROUNDS_MAX: Final = 3  # then assume that an operator removed the earlier version from the queue
 _STORED_INSTANCE, _INSTANCE, _SERIES = 0x0002_0003, 0x0008_0018, 0x0020_000E
 
@@ -24,11 +25,16 @@ class Identity(NamedTuple):
 
 def read_identity(document: OutgoingDocument) -> Identity:
     """Read an object's UIDs. Blocks, and may raise `StorageError`."""
-    head = b""
-    for chunk in document.chunks():
-        head += chunk
-        if len(head) >= HEAD_BYTES:
+    head, chunks, identity = b"", iter(document.chunks()), Identity()
+    for size in (_USUAL_HEAD_BYTES, HEAD_BYTES):
+        while len(head) < size and (chunk := next(chunks, None)) is not None:
+            head += chunk
+        if (identity := _parse_identity(head)).series:
             break
+    return identity
+
+
+def _parse_identity(head: bytes) -> Identity:
     for below in (_SERIES + 1, _INSTANCE + 1):
         try:
             data_set = read(head, below=below)

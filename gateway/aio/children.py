@@ -5,12 +5,14 @@ Blocking code passes `python_command(…)` to `subprocess.run`, which kills the 
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import sys
 from collections.abc import AsyncIterator, Sequence
 from subprocess import DEVNULL, PIPE, CompletedProcess
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:  # a process that needs only `python_command` saves 1.5 MB without it
+    import asyncio
 
 _REAP_S: Final = 2.0  # a killed child may hang in the kernel, or its own children may hold its pipes open
 
@@ -31,6 +33,8 @@ async def child_process(command: Sequence[str], **options: Any) -> AsyncIterator
 
     `options` are those of `asyncio.create_subprocess_exec`. Raises `OSError` if it cannot be started.
     """
+    import asyncio
+
     process = await asyncio.create_subprocess_exec(*command, **options)
     try:
         yield process
@@ -56,6 +60,8 @@ async def run_child(
     With `stderr=None` its errors go to our log. It is killed on cancellation and after `timeout_s`.
     Raises `TimeoutError`, or another `OSError` if it cannot be started.
     """
+    import asyncio
+
     stdin = PIPE if data else DEVNULL
     async with (
         child_process(

@@ -20,13 +20,13 @@ from typing import Any, Final, cast
 
 from pynetdicom import AE
 from pynetdicom.association import Association
-from pynetdicom.dimse import DIMSEServiceProvider
 from pynetdicom.dul import DULServiceProvider
 from pynetdicom.pdu_primitives import P_DATA
 from pynetdicom.transport import AddressInformation, AssociationSocket
 
 from drivers.dicom.child.connections import Connections
 from drivers.dicom.child.incoming_file import RECEIVING, IncomingFiles
+from drivers.dicom.child.messaging import MessageExchange
 
 WAIT_S: Final = 0.1  # maximum wait before checking whether the association has ended
 # Limit (DICOM): Size of one PDU from a peer.
@@ -35,7 +35,7 @@ PDU_BYTES_MAX: Final = 4 << 20  # far above the negotiated maximum
 # Limit (DICOM): One response of an archive that is held in memory. Retrieved objects go to disk instead.
 # Beyond: The association is aborted and the request fails.
 RESPONSE_BYTES_MAX: Final = 16 << 20
-QUEUED_BYTES_MAX: Final = 1 << 20  # per outgoing object; the library would read it all ahead
+QUEUED_BYTES_MAX: Final = 1 << 18  # per outgoing object; the library would read it all ahead
 SLOWEST_BYTES_PER_S: Final = 1000
 # Limit (DICOM): Time by which sending an object may fall behind 1,000 bytes per second.
 # Beyond: The connection is closed. The object is retried as after any other timeout.
@@ -220,7 +220,7 @@ def uploading(association: Association, timeout_s: float) -> Iterator[Upload]:
         connection.upload = None
 
 
-class _MessageService(DIMSEServiceProvider):
+class _MessageService(MessageExchange):
     """A DIMSE provider that limits the PDU size and extends the response timeout during uploads."""
 
     def receive_primitive(self, primitive: P_DATA) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from typing import Final, NamedTuple
 
@@ -101,7 +100,9 @@ def _parse_step(matched: re.Match[str], whole: str) -> Step:
     if keyword := matched["keyword"]:
         tags = tags_by_keyword()
         if keyword not in tags:
-            similar = difflib.get_close_matches(keyword, tags, n=1)
+            import difflib
+
+            similar = difflib.get_close_matches(keyword, list(tags), n=1)
             hint = f": did you mean {similar[0]}?" if similar else ", or a tag such as (0010,0020)"
             raise ValueError(f"found {keyword!r}, expected the keyword of a DICOM attribute{hint}")
         step = Step(tags[keyword], vr=vr, number=index)

@@ -5,6 +5,7 @@ routes.
 from __future__ import annotations
 
 import re
+from collections import abc
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -311,13 +312,33 @@ def _map(
     return document_map
 
 
+class _EndpointModels(abc.Mapping[str, type[Model]]):
+    """The source or destination model of each driver that has one. A lookup imports only that driver."""
+
+    def __init__(self, kinds: Kinds, role: str) -> None:
+        self._documents: Final = kinds.documents
+        self._role: Final = role
+
+    def __getitem__(self, kind: str) -> type[Model]:
+        model: type[Model] | None = getattr(self._documents[kind], self._role)
+        if model is None:
+            raise KeyError(kind)
+        return model
+
+    def __iter__(self) -> Iterator[str]:
+        return (kind for kind in self._documents if kind in self)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
 def _read_endpoints(
     section: Node | None, role: str, base: type[EndpointModel], kinds: Kinds, errors: Collector
 ) -> dict[str, EndpointSpec[EndpointModel]]:
     specs: dict[str, EndpointSpec[EndpointModel]] = {}
     if not isinstance(section, Mapping):
         return specs
-    models = {kind: model for kind in kinds.documents if (model := getattr(kinds.documents[kind], role))}
+    models = _EndpointModels(kinds, role)
     for name, node in section.items.items():
         position = section.places[name]
         if not is_name(name):
@@ -389,14 +410,11 @@ def _without_route(
 def _order_path_errors(
     node: Mapping, destinations: dict[str, EndpointSpec[DestinationModel]], kinds: Kinds
 ) -> Iterator[ErrorEntry]:
-    readers = [
-        document_type
-        for document_type in kinds.document_types.values()
-        if isinstance(document_type, OrderKind)
-    ]
     for name, destination in destinations.items():
         for keys, path in destination.model.order_field_paths():
-            for reader in readers:
+            for reader in kinds.document_types.values():  # imports every type, so only if there are paths
+                if not isinstance(reader, OrderKind):
+                    continue
                 try:
                     reader.select(path)
                 except ValueError as error:
@@ -413,7 +431,8 @@ def _type_errors(
 ) -> Iterator[ErrorEntry]:
     known_types = (*kinds.document_types, ANY_FILE)
     for name, source in sources.items():
-        if source.model.type not in known_types:
+        # The lookup imports the type, so that a reload does not import it on the event loop.
+        if source.model.type != ANY_FILE and kinds.document_types.get(source.model.type) is None:
             position = _position(node, "sources", name, "type")
             yield position, f"unknown type '{source.model.type}'", choice(source.model.type, known_types)
 

@@ -19,7 +19,8 @@ from gateway.core.document import Document
 from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 
-CHUNK_BYTES: Final = 1 << 20
+CHUNK_BYTES: Final = 1 << 17  # the allocator keeps a few chunks for each thread that has read any
+_MARGIN_BYTES: Final = 1 << 20  # added to the space estimate after a write has failed
 _UNFINISHED: Final = ".part"
 _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 
@@ -74,6 +75,8 @@ class Spool:
         """
         if document.data is not None:
             return document.data
+        if 0 < most < document.size_bytes and len(head := self.part(document, 0, most)) == most:
+            return head  # joining chunks would need twice the memory
         parts, size = [], 0
         for chunk in self.chunks(document):
             parts.append(chunk)
@@ -243,6 +246,6 @@ class Incoming:
     def _failure(self, error: OSError) -> StorageError:
         is_full = error.errno in DISK_FULL_ERRNOS
         if is_full:  # makes retention free more space for the retry, by deleting delivered documents
-            self._spool.expect(self.size_bytes + CHUNK_BYTES)
+            self._spool.expect(self.size_bytes + _MARGIN_BYTES)
         kind = StorageFull if is_full else StorageError
         return kind(f"{self._path}: cannot be written: {error.strerror or error}")

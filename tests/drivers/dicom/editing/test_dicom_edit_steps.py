@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydicom.datadict import DicomDictionary
 
-from drivers.dicom.editing.dictionary import definition_of
+from drivers.dicom.editing.dictionary import definition_of, name_of, tags_by_keyword
 from drivers.dicom.editing.values import ValueCodec
 from drivers.dicom.wire.dataset import IMPLICIT
 from gateway.pipeline.edit.steps import InvalidEditError
@@ -132,9 +132,14 @@ def test_a_step_without_effect_keeps_the_bytes(step):
 
 
 def test_the_dictionary_equals_that_of_pydicom():
-    expected = {tag: (keyword, vr, count) for tag, (vr, count, _, _, keyword) in DicomDictionary.items()}
+    expected = {tag: (vr, count) for tag, (vr, count, *_) in DicomDictionary.items()}
     assert {tag: definition_of(tag) for tag in expected} == expected
-    assert (definition_of(0x60003000).keyword, definition_of(0x60024000).vr) == ("OverlayData", "LT")
+    keywords = {entry[4]: tag for tag, entry in DicomDictionary.items() if entry[4]}
+    assert {name_of(tag): tag for tag in keywords.values()} == keywords
+    assert all(tags_by_keyword()[keyword] == keywords[keyword] for keyword in list(keywords)[::50])
+    assert not any(text in tags_by_keyword() for text in ("", "Patient", "Rows Columns"))
+    assert (name_of(0x60024000), name_of(0x00090010)) == ("(6002,4000)", "(0009,0010)")
+    assert (name_of(0x60003000), definition_of(0x60024000).vr) == ("OverlayData", "LT")
 
 
 def test_numbers_follow_the_byte_order_and_uids_are_padded_with_zero():
