@@ -18,6 +18,7 @@ from tests.virtual_time import (
     VirtualTimeError,
     now_ns,
     run,
+    run_with_real_waits,
 )
 
 HOUR_NS = 3600 * 10**9
@@ -208,3 +209,14 @@ def test_now_ns_requires_a_virtual_loop() -> None:
             now_ns()
 
     asyncio.run(main())
+
+
+def test_real_waits_take_time_but_a_stall_causes_no_timeout() -> None:
+    async def main() -> None:
+        async with asyncio.timeout(0.02):
+            time.sleep(0.03)  # noqa: ASYNC251 - the process gets no CPU
+            await asyncio.sleep(0.01)
+
+    started = time.monotonic()
+    run_with_real_waits(main())
+    assert time.monotonic() - started >= 0.04

@@ -48,6 +48,7 @@ class Outside(enum.Enum):
     NOTHING = "nothing"
     SOCKETS = "sockets"
     LOOPBACK = "loopback"  # both socket ends are in the loop; time is real while a thread works
+    REAL_WAITS = "real waits"  # the clock counts only real idle time, so a busy machine causes no timeout
 
 
 class VirtualTimeError(Exception):
@@ -99,7 +100,9 @@ class _JumpingSelector(selectors.BaseSelector):
         ready = self._real.select(0)
         if ready or loop is None or (timeout is not None and timeout <= 0):
             return ready
-        if loop.jobs_in_threads and self._outside is Outside.LOOPBACK:
+        if self._outside is Outside.REAL_WAITS or (
+            loop.jobs_in_threads and self._outside is Outside.LOOPBACK
+        ):
             began_s = time.monotonic()
             ready = self._real.select(timeout)
             loop.advance(min(time.monotonic() - began_s, math.inf if timeout is None else timeout))
@@ -295,6 +298,11 @@ def run(
     if unhandled:
         raise ExceptionGroup("callbacks or forgotten tasks raised", unhandled)
     return result
+
+
+def run_with_real_waits(main: Coroutine[Any, Any, T]) -> T:
+    """Run `main` for a test with short timeouts and both ends of its sockets in the loop."""
+    return run(main, outside=Outside.REAL_WAITS)
 
 
 def _as_exception(context: dict[str, Any]) -> Exception:

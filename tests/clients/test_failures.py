@@ -76,7 +76,10 @@ async def test_cancelled_write_does_not_block_others(tmp_path: Path) -> None:
 
 
 @in_loop
-async def test_write_without_any_response_raises_unknown(tmp_path: Path) -> None:
+async def test_write_without_any_response_raises_unknown(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(attempts, "GRACE_S", scaled_timeout(attempts.GRACE_S))
     dropper = ResponseDropper()
     async with members(tmp_path, judge=dropper) as (member,), make_client(member, timeout_s=3) as client:
         await client.write("a", "1")
@@ -94,7 +97,7 @@ async def test_write_without_any_response_raises_unknown(tmp_path: Path) -> None
 @in_loop
 async def test_unreachable_gateway_raises_unavailable_or_is_skipped(tmp_path: Path) -> None:
     dead_address = f"127.0.0.1:{dead_port()}"
-    async with eg.AsyncClient(dead_address, timeout_s=0.5) as client:
+    async with eg.AsyncClient(dead_address, timeout_s=scaled_timeout(0.5)) as client:
         with pytest.raises(eg.Unavailable, match="cannot be reached"):
             await client.write("a", "1")
     async with (
@@ -129,7 +132,10 @@ def test_upload_leaves_a_stalled_gateway(tmp_path: Path, monkeypatch: pytest.Mon
 
     @in_loop
     async def check() -> None:
-        async with members(tmp_path, 2) as gateways, make_client(*gateways, timeout_s=1) as client:
+        async with (
+            members(tmp_path, 2) as gateways,
+            make_client(*gateways, timeout_s=scaled_timeout(0.5)) as client,
+        ):
             store_chunk, calls = gateways[0].objects.replicas.keep, 0
 
             async def stall(digest: bytes, data: bytes) -> None:

@@ -17,6 +17,7 @@ from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
 from tests.timeouts import scaled_timeout
+from tests.virtual_time import run_with_real_waits
 
 T = TypeVar("T")
 
@@ -67,7 +68,7 @@ def test_late_rejection_applies_to_its_message_while_sending_continues(accept: s
             assert (await first, await second) == ("the receiver responded with AE", None)
             assert len(lab.messages) == 3
 
-    asyncio.run(with_timeout(work()))
+    run_with_real_waits(with_timeout(work()))
 
 
 def test_no_ack_is_success_after_timeout_and_reused_id_waits() -> None:
@@ -79,7 +80,7 @@ def test_no_ack_is_success_after_timeout_and_reused_id_waits() -> None:
             assert first.done()
             assert (await first, await second) == (None, None)
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_closing_destination_fails_pending_message() -> None:
@@ -89,7 +90,7 @@ def test_closing_destination_fails_pending_message() -> None:
         with pytest.raises(LinkError):
             await result
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_hold_on_rejection_waits_for_application_ack() -> None:
@@ -102,7 +103,7 @@ def test_hold_on_rejection_waits_for_application_ack() -> None:
         async with receiving(slow) as lab, destination(lab.port, timeout="1h", refused="hold") as sender:
             assert "AE" in str(await sender.send(outgoing(message(1, accept="AL", application="AL"))))
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_commit_only_receiver_stalls_holding_queue_only_once() -> None:
@@ -114,7 +115,7 @@ def test_commit_only_receiver_stalls_holding_queue_only_once() -> None:
             assert await sender.send(outgoing(message(1, accept="AL", application="AL"))) is None
             assert await (await send_deferred(sender, message(2, accept="AL", application="AL"))) is None
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 @pytest.mark.parametrize(("accept", "is_stored"), [("AL", True), ("NE", False)])
@@ -134,7 +135,7 @@ def test_only_committed_and_unrejected_message_counts_as_stored(accept: str, is_
             assert await sender.send(outgoing(message(2))) is None
             assert not later.value.is_stored()
 
-    asyncio.run(with_timeout(work()))
+    run_with_real_waits(with_timeout(work()))
 
 
 @pytest.mark.parametrize(("asked", "mode"), [("SU", "auto"), ("NE", "original"), ("ER", "commit")])
@@ -147,7 +148,7 @@ def test_missing_ack_is_a_failure_if_success_is_acknowledged(asked: str, mode: s
             with pytest.raises(TimeoutError):
                 await sender.send(outgoing(message(1, accept="NE", application=asked)))
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 @pytest.mark.parametrize("mode", ["commit", "none"])
@@ -160,7 +161,7 @@ def test_modes_that_need_no_application_acknowledgement(mode: str) -> None:
             while lab.messages != sent:  # noqa: ASYNC110 - bounded by the caller
                 await asyncio.sleep(0.01)
 
-    asyncio.run(with_timeout(work()))
+    run_with_real_waits(with_timeout(work()))
 
 
 def test_a_receiver_that_does_not_read_is_noticed_without_acknowledgements() -> None:
@@ -173,7 +174,7 @@ def test_a_receiver_that_does_not_read_is_noticed_without_acknowledgements() -> 
             with pytest.raises(TimeoutError, match="did not read"):
                 await sender.send(outgoing(message(2, rest="NTE|" + "x" * 40_000_000)))
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_an_empty_msa_2_counts_only_if_configured_and_never_for_the_next_message() -> None:
@@ -192,7 +193,7 @@ def test_an_empty_msa_2_counts_only_if_configured_and_never_for_the_next_message
             with pytest.raises(TimeoutError):
                 await sender.send(outgoing(message(3)))
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 class Intake:
@@ -226,7 +227,7 @@ def sent_to_source(data: bytes, **keys: str) -> tuple[list[str], list[bytes]]:
         return received
 
     intake = Intake()
-    frames = asyncio.run(with_timeout(work())).split(b"\x0b")[1:]
+    frames = run_with_real_waits(with_timeout(work())).split(b"\x0b")[1:]
     return [f"{ack.code} {ack.control_id}" for ack in map(read_ack, frames)], intake.stored
 
 

@@ -10,6 +10,7 @@ from gateway.core.document_transport import HoldQueue
 from gateway.core.errors import LinkError
 from tests.dead_port import dead_port
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
+from tests.virtual_time import run_with_real_waits
 
 
 async def accepts(caller: Caller, data: bytes) -> None:
@@ -24,7 +25,7 @@ def test_messages_arrive_in_order_over_one_connection() -> None:
             assert lab.messages == [message(number) for number in range(50)]
             assert lab.connections == 1
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_each_connection_has_its_own_message_in_flight() -> None:
@@ -49,7 +50,7 @@ def test_each_connection_has_its_own_message_in_flight() -> None:
             assert (lab.connections, sender.unmatched_acks) == (2, 0)
 
     lab, callers = None, {}
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_reconnects_immediately_if_receiver_closes_after_each_message() -> None:
@@ -70,7 +71,7 @@ def test_reconnects_immediately_if_receiver_closes_after_each_message() -> None:
             assert lab.connections == 3
 
     lab, greeted = None, []
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_late_ack_applies_only_to_its_own_message() -> None:
@@ -96,7 +97,7 @@ def test_late_ack_applies_only_to_its_own_message() -> None:
             assert lab.connections == 1
 
     lab = None
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_ack_before_retry_prevents_resend() -> None:
@@ -112,7 +113,7 @@ def test_ack_before_retry_prevents_resend() -> None:
             assert await sender.send(outgoing(message(1))) is None
             assert lab.messages == [message(1)]
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_queue_is_held_after_unacknowledged_copies() -> None:
@@ -131,7 +132,7 @@ def test_queue_is_held_after_unacknowledged_copies() -> None:
                 await sender.send(outgoing(message(1)))
             assert len(lab.messages) == 3
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_ack_with_wrong_control_id_is_distinguished_from_no_ack() -> None:
@@ -149,7 +150,7 @@ def test_ack_with_wrong_control_id_is_distinguished_from_no_ack() -> None:
             ):
                 await sender.send(outgoing(message(1)))
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_a_connection_that_was_closed_is_noticed_before_the_next_message() -> None:
@@ -165,7 +166,7 @@ def test_a_connection_that_was_closed_is_noticed_before_the_next_message() -> No
                 await asyncio.sleep(0.05)
             assert (lab.connections, len(lab.messages)) == (3, 3)
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_message_is_resent_after_connection_loss() -> None:
@@ -184,7 +185,7 @@ def test_message_is_resent_after_connection_loss() -> None:
             assert lab.messages == [message(1), message(1)]
 
     lab = None
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_commit_ack_is_not_final_if_application_ack_is_requested() -> None:
@@ -199,7 +200,7 @@ def test_commit_ack_is_not_final_if_application_ack_is_requested() -> None:
             rejection = await sender.send(outgoing(message(2, accept="AL", application="AL")))
             assert rejection == "the receiver responded with AR"
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_all_negative_ack_codes_are_rejections() -> None:
@@ -215,7 +216,7 @@ def test_all_negative_ack_codes_are_rejections() -> None:
             assert results == [f"the receiver responded with {code}" for code in codes]
 
     lab, codes = None, ["AE", "AR", "CE", "CR"]
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_committed_message_is_not_resent() -> None:
@@ -227,7 +228,7 @@ def test_committed_message_is_not_resent() -> None:
             assert await sender.send(outgoing(message(1, accept="AL", application="AL"))) is None
             assert len(lab.messages) == 1
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_message_requesting_no_ack_is_sent_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -241,7 +242,7 @@ def test_message_requesting_no_ack_is_sent_once(monkeypatch: pytest.MonkeyPatch)
             assert await sender.send(outgoing(message(1, accept="NE", application="NE"))) is None
             assert lab.messages == [message(1, accept="NE", application="NE")]
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_ack_with_other_delimiters() -> None:
@@ -252,7 +253,7 @@ def test_ack_with_other_delimiters() -> None:
         async with receiving(other) as lab, destination(lab.port) as sender:
             assert await sender.send(outgoing(message(1))) is None
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 @pytest.mark.parametrize("end", ["\n", "\r\n"])
@@ -267,7 +268,7 @@ def test_files_with_other_line_ends_are_sent_as_messages(end: str) -> None:
             assert await sender.send(outgoing(saved, 8)) is None
             assert lab.messages == [message(1)]
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_ten_megabytes_in_one_field() -> None:
@@ -277,7 +278,7 @@ def test_ten_megabytes_in_one_field() -> None:
             assert await sender.send(outgoing(long)) is None
             assert lab.messages == [long]
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_invalid_message_is_rejected_without_connecting() -> None:
@@ -287,7 +288,7 @@ def test_invalid_message_is_rejected_without_connecting() -> None:
             with pytest.raises(LinkError, match="refused"):
                 await sender.send(outgoing(message(1)))
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_a_retry_sends_the_current_version_of_a_document() -> None:
@@ -303,4 +304,4 @@ def test_a_retry_sends_the_current_version_of_a_document() -> None:
             assert await sender.send(outgoing(new)) is None
             assert lab.messages == [old, new]
 
-    asyncio.run(work())
+    run_with_real_waits(work())

@@ -11,6 +11,7 @@ from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
 from tests.timeouts import scaled_timeout
+from tests.virtual_time import run_with_real_waits
 
 
 @pytest.fixture(autouse=True)
@@ -36,7 +37,7 @@ def test_ack_does_not_apply_to_next_message_with_same_id(mode: str, application:
             sent = [message(1, accept="AL", application=application, rest=rest) for rest in ("", "BAD")]
             return [await sender.send(outgoing(data, number)) for number, data in enumerate(sent, 1)]
 
-    assert asyncio.run(work()) == [None, "the receiver responded with CE"]
+    assert run_with_real_waits(work()) == [None, "the receiver responded with CE"]
 
 
 def test_constant_id_keeps_the_connection_if_each_ack_is_final() -> None:
@@ -49,7 +50,7 @@ def test_constant_id_keeps_the_connection_if_each_ack_is_final() -> None:
                 assert await sender.send(outgoing(message(1), number)) is None
             assert lab.connections == 1
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 @pytest.mark.parametrize("application", ["NE", "ER"])
@@ -69,7 +70,7 @@ def test_receiver_that_closes_without_ack_gets_each_message_once(
                     assert await sender.send(outgoing(data)) is None
             assert lab.messages == sent
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_a_peer_that_closes_without_reading_has_not_received_the_message(
@@ -83,7 +84,7 @@ def test_a_peer_that_closes_without_reading_has_not_received_the_message(
             with pytest.raises(LinkError):
                 await sender.send(outgoing(message(1, accept="NE", application="NE")))
 
-    asyncio.run(work())
+    run_with_real_waits(work())
 
 
 def test_ack_for_skipped_message_does_not_apply_to_next_with_same_id() -> None:
@@ -103,4 +104,4 @@ def test_ack_for_skipped_message_does_not_apply_to_next_with_same_id() -> None:
             await asyncio.gather(skipped, return_exceptions=True)
             assert await sender.send(outgoing(message(1), 2)) == "the receiver responded with AE"
 
-    asyncio.run(work())
+    run_with_real_waits(work())

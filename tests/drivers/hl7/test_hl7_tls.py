@@ -13,6 +13,7 @@ from drivers.hl7.receiver import Hl7Receiver
 from gateway.aio.tls import verifying_context
 from gateway.core.errors import LinkError
 from gateway.features.demo.ports import free_port
+from tests.aio.memory import until
 from tests.certificates import Authority
 from tests.drivers.hl7.input_rig import Intake
 from tests.drivers.hl7.receivers import destination, message, outgoing
@@ -91,7 +92,7 @@ def test_senders_need_a_client_certificate(tmp_path: Path) -> None:
     async def work() -> None:
         source = Hl7Receiver(Hl7Source.model_validate(model))
         running = asyncio.create_task(source.run(intake))
-        await asyncio.sleep(0.2)
+        await until(lambda: source.listener and source.listener.bound)
         client_tls = context(keys(authority, "his"), is_server=False)
         reader, writer = await asyncio.open_connection("localhost", port, ssl=client_tls)
         writer.write(b"\x0b" + message(1) + b"\x1c\r")

@@ -92,7 +92,7 @@ def test_connect_fails_without_a_successful_connack(
         thread.start()
         client = MqttClient(host="127.0.0.1", port=server.getsockname()[1], client_id="x")
         with pytest.raises(error, match=words):
-            client.connect(timeout_s=0.3)
+            client.connect(timeout_s=0.3 if "no response" in words else scaled_timeout(5))
         client.close()
         thread.join(scaled_timeout(5))
 

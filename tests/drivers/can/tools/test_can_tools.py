@@ -17,6 +17,8 @@ from drivers.can.wire.frame import ERROR_STATE
 from gateway.cli.main import cli
 from gateway.core.errors import GatewayError
 from tests.drivers.can.driver_rig import FRAMES, written
+from tests.drivers.can.rig import until
+from tests.timeouts import scaled_timeout
 
 VIRTUAL = ("--interface", "virtual")
 
@@ -66,15 +68,17 @@ def test_recording_is_converted_to_another_format(tmp_path):
     assert (tmp_path / "again.log").read_text() == log.read_text()
 
 
-def test_replayed_frames_are_recorded(tmp_path):
+def test_replayed_frames_are_recorded(tmp_path, capsys):
     log = written(tmp_path / "bus.log", FRAMES)
     link = CanLink.model_validate(
         {"driver": "can", "channel": tmp_path.name, "interface": "virtual", "fd": True}
     )
 
     async def record_and_replay():
-        recording = asyncio.create_task(record(link, tmp_path / "new.blf", zone=zone_named("UTC"), for_s=2.0))
-        await asyncio.sleep(0.5)
+        recording = asyncio.create_task(
+            record(link, tmp_path / "new.blf", zone=zone_named("UTC"), for_s=scaled_timeout(1))
+        )
+        await until(lambda: "until Ctrl-C" in capsys.readouterr().out)
         player = Replay(log, zone=zone_named("UTC"), speed=None, channel=None)
         await replay(link, player, for_s=None)
         assert player.sent == len(FRAMES)

@@ -20,9 +20,11 @@ from gateway.config.values import HostPort
 from gateway.core.errors import GatewayError
 from gateway.features.demo.ports import free_port
 from gateway.terminal.document_audit import TerminalDocumentAudit
+from tests.aio.memory import until
 from tests.dead_port import dead_port
 from tests.drivers.hl7.input_rig import Intake
 from tests.drivers.hl7.receivers import Caller, message, receiving
+from tests.virtual_time import run_with_real_waits
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
@@ -36,7 +38,7 @@ def run_probe(
             audit = None if file is None else TerminalDocumentAudit(file.parent)
             return await probe_receiver(host, file, audit, tls=None, timeout_s=0.3), lab.messages
 
-    code, messages = asyncio.run(work())
+    code, messages = run_with_real_waits(work())
     return code, capsys.readouterr().out.splitlines(), messages
 
 
@@ -121,7 +123,7 @@ def test_the_monitor_sends_to_the_simulated_receiver(capsys: pytest.CaptureFixtu
             await send_vital_signs(address, patient="SIM-1", every_s=0.05, for_s=0.5)
             receiver.cancel()
 
-    asyncio.run(work())
+    run_with_real_waits(work())
     output = capsys.readouterr().out
     assert "SIM1: accepted" in output
     assert "ORU^R01 SIM1" in output
@@ -136,7 +138,7 @@ def test_configured_character_set_is_added_to_messages() -> None:
             )
         )
         running = asyncio.create_task(source.run(intake))
-        await asyncio.sleep(0.1)
+        await until(lambda: source.listener and source.listener.bound)
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         named = message(2).replace(b"|P|2.5|||", b"|P|2.5||||||UNICODE UTF-8")
         for data in (message(1), named):
