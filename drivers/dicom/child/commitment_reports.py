@@ -20,7 +20,7 @@ from pynetdicom.presentation import build_context
 
 from drivers.dicom.child.callers import caller_of
 from drivers.dicom.child.channel import Message
-from drivers.dicom.child.commitments import INSTANCE, PROCESSING_FAILURE
+from drivers.dicom.child.commitments import PROCESSING_FAILURE, send_report
 from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.committed import NO_SUCH_OBJECT, CommittedObjects, record_received
 from drivers.dicom.rights import Rights
@@ -157,8 +157,7 @@ class CommitmentReports:
         report, association = request.report(), request.association
         kind = SOME_FAILED if request.missing else ALL
         if association.is_established:
-            status, _ = association.send_n_event_report(report, kind, COMMITMENT, INSTANCE)
-            return "Status" in status
+            return send_report(association, report, kind)
         if request.title not in self._addresses:
             return False
         outgoing = self._ae.associate(
@@ -169,6 +168,6 @@ class CommitmentReports:
         )
         if not outgoing.is_established:
             return False
-        status, _ = outgoing.send_n_event_report(report, kind, COMMITMENT, INSTANCE)
+        is_delivered = send_report(outgoing, report, kind)
         outgoing.release()
-        return "Status" in status
+        return is_delivered

@@ -1,14 +1,19 @@
-"""Requests storage commitment from archives and parses their reports (PS3.4, annex J)."""
+"""Builds and parses the messages of storage commitment (PS3.4, annex J)."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from io import BytesIO
+from typing import Any, Final, cast
 
 from pydicom.dataset import Dataset
+from pydicom.uid import UID
 from pynetdicom import evt
 from pynetdicom.association import Association
+from pynetdicom.dimse_primitives import N_EVENT_REPORT
+from pynetdicom.dsutils import encode
 
 from drivers.dicom.child.channel import Message
+from drivers.dicom.child.messaging import MessageExchange
 from drivers.dicom.wire.terms import COMMITMENT
 
 INSTANCE: Final = "1.2.840.10008.1.20.1.1"
@@ -32,6 +37,21 @@ def request_commitment(association: Association, transaction: str, sop_class: st
     if status.Status:
         return {"lost": f"the archive rejected the storage commitment request ({status.Status:04X})"}
     return {"asked": instance, "sop_class": sop_class}
+
+
+def send_report(association: Association, information: Dataset, event_type: int) -> bool:
+    """Send a report to a modality and return whether it responded."""
+    context = next((cx for cx in association.accepted_contexts if cx.abstract_syntax == COMMITMENT), None)
+    if context is None:
+        return False
+    syntax = context.transfer_syntax[0]
+    encoded = encode(information, syntax.is_implicit_VR, syntax.is_little_endian, syntax.is_deflated)
+    if encoded is None:
+        return False
+    report = N_EVENT_REPORT()
+    report.MessageID, report.EventTypeID, report.EventInformation = 1, event_type, BytesIO(encoded)
+    report.AffectedSOPClassUID, report.AffectedSOPInstanceUID = UID(COMMITMENT), UID(INSTANCE)
+    return cast("MessageExchange", association.dimse).send_report(report, cast("int", context.context_id))
 
 
 def read_report(event: evt.Event) -> Message:
