@@ -30,7 +30,7 @@ def open_database(
     # Closing any descriptor of a file releases the POSIX locks of all connections in this process. Another
     # process then deletes the write-ahead log while it is in use. So never open a file that may be in use.
     with _CREATING:
-        if not os.access(path, os.R_OK | os.W_OK):
+        if not (path.is_file() and os.access(path, os.R_OK | os.W_OK)):
             os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, mode))
     database = sqlite3.connect(path, timeout=BUSY_TIMEOUT_S, check_same_thread=False, isolation_level=None)
     try:
