@@ -8,6 +8,7 @@ import itertools
 import json
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 from types import SimpleNamespace
 
 import h11
@@ -30,8 +31,10 @@ from tests.api.v1_rig import http_server, send_sync, status_router
 from tests.api.web_rig import _Wire
 from tests.declared_limits import reaches
 from tests.timeouts import scaled_timeout
+from tests.virtual_time import Outside, VirtualLoop
 
 Scenario = Callable[[HttpServer, FakeSource], Awaitable[None]]
+REAL_WAITS = partial(VirtualLoop, outside=Outside.REAL_WAITS)  # the loop for tests with short timeouts
 
 
 def serve(scenario: Scenario, *, loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None) -> None:
@@ -235,7 +238,7 @@ def test_trickling_header_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
         writer.close()
         other.close()
 
-    serve(scenario)
+    serve(scenario, loop_factory=REAL_WAITS)
 
 
 def test_an_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -246,7 +249,7 @@ def test_an_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
         response = await send_raw(server, get("/healthz"), eof=False)
         assert parse(response)[0][0] == 200, "answered first, then closed for idleness"
 
-    serve(scenario)
+    serve(scenario, loop_factory=REAL_WAITS)
 
 
 def test_idle_connections_are_evicted_for_new_requests() -> None:
@@ -319,7 +322,7 @@ def test_responses_to_a_client_that_does_not_read_are_bounded(monkeypatch: pytes
         writer.transport.abort()
         del reader
 
-    serve(scenario)
+    serve(scenario, loop_factory=REAL_WAITS)
 
 
 def test_error_in_one_route_is_logged_and_others_still_work(caplog: pytest.LogCaptureFixture) -> None:
