@@ -28,6 +28,8 @@ class Associations:
             dict[int, tuple[socket.socket, str, int]]
         ] = {}  # (socket, host, connect time)
         self._handed_over: Final[set[int]] = set()
+        self._associations_max: Final = associations_max
+        self.limit_advice = ""  # the limit that rejected the last caller, and its key
 
     def __len__(self) -> int:
         return len(self._table)
@@ -54,6 +56,11 @@ class Associations:
         if not decision.refusal:
             self._awaiting_request[number] = caller, host, now_ns
             self._table.update(number, Phase.ANSWERING, now_ns)
+        elif len(self._table) >= self._associations_max:
+            self.limit_advice = f"of {self._associations_max} associations reached; raise `associations`"
+        else:
+            per_caller = self._table.peer_connections_max
+            self.limit_advice = f"of {per_caller} associations per address reached; raise `per_caller`"
         return not decision.refusal
 
     @contextlib.contextmanager

@@ -210,7 +210,7 @@ class DicomReceiver:
                     process = await self._ensure_process(intake)
                     if is_over_limit:  # with TLS, only the process can send the rejection
                         self._rejected.add(number)
-                        self._log_rejection(host, _rejection_text("", Rejection.LIMIT))
+                        self._log_rejection(host, self._rejection_text("", Rejection.LIMIT))
                     else:
                         self._associations.hand_over(number)
                         self._clients.record_served(
@@ -234,7 +234,7 @@ class DicomReceiver:
 
         Closing the connection first could cause the rejection to be lost.
         """
-        self._log_rejection(host, _rejection_text(calling, rejection))
+        self._log_rejection(host, self._rejection_text(calling, rejection))
         self._clients.record_rejection(host, "association rejected")
         number, loop = next(self._numbers), asyncio.get_running_loop()
         self._rejected.add(number)
@@ -250,6 +250,15 @@ class DicomReceiver:
             """Nothing more can be sent to this caller."""
         finally:
             self._rejected.discard(number)
+
+    def _rejection_text(self, calling: str, rejection: Rejection) -> str:
+        text = f"{calling or 'a caller'} was rejected: {rejection.name.lower().replace('_', ' ')}"
+        if rejection is not Rejection.LIMIT:
+            return text
+        text += f" {self._associations.limit_advice}"
+        if COMMITTING:
+            text += ". If this was an archive's commitment report, its objects wait for `commit_within`"
+        return text
 
     def _log_rejection(self, host: str, reason: str, topic: str = "") -> None:
         if self._peer_log.is_due(host, topic or reason, time.monotonic_ns()):
@@ -405,10 +414,6 @@ class DicomReceiver:
             await self._index.remove(document)
             return {}
         return {"path": str(path)}
-
-
-def _rejection_text(calling: str, rejection: Rejection) -> str:
-    return f"{calling or 'a caller'} was rejected: {rejection.name.lower().replace('_', ' ')}"
 
 
 def _texts(callers: Mapping[str, Iterable[Network]]) -> dict[str, list[str]]:
