@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterator
 from functools import partial
 
+import msgspec
+
 from gateway.core.document import Document
+from gateway.disk.record import Position
 from gateway.features.documents.queue import DocumentQueue
 from gateway.features.documents.records import LANE, REFUSED, TAKEN_OVER, StoredDocument, id_text
 from gateway.features.documents.rerouting import next_chunk
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.store import DocumentStore
+from gateway.features.documents.superseded import SUPERSEDED_AT_IMPORT, LatestVersions, superseded_by_journal
 
 _log = logging.getLogger("gateway.documents")
 
@@ -25,19 +30,27 @@ async def import_queues(service: DocumentService, other: DocumentService) -> Non
     (store, worker), (source, _) = service.require_open(), other.require_open()
     for opened in (store, source):
         await wait_committed(opened.journal.save_cursors(LANE), opened)  # only committed records can be read
+    await _mark_own_dead_letters(service, source)
     count = 0
     for name, queue in source.queues.items():
         if not queue.waiting:
             continue
         store.add_queue(name)
         present = await worker.run(partial(_keys, store.queues[name]))
+        superseded = await worker.run(partial(_superseded, queue, source, store))
         waiting = queue.each_waiting()
         while chunk := await worker.run(partial(next_chunk, waiting)):
             copied = []
             try:
                 for delivery in chunk:
-                    if _key(delivery.stored) not in present:
-                        await _copy(delivery.stored, name, service, source)
+                    stored = delivery.stored
+                    if _key(stored) not in present:
+                        await _copy(
+                            _marked(stored) if stored.position in superseded else stored,
+                            name,
+                            service,
+                            source,
+                        )
                         count += 1
                     copied.append(delivery)
             finally:
@@ -50,12 +63,50 @@ async def import_queues(service: DocumentService, other: DocumentService) -> Non
         _log.warning("waiting documents were imported from the other journal", extra=facts)
 
 
+async def _mark_own_dead_letters(service: DocumentService, source: DocumentStore) -> None:
+    """Mark the dead letters of `service` that have a later version in `source`, for `retry` to omit."""
+    store, worker = service.require_open()
+    for queue in [queue for queue in store.queues.values() if queue.is_dead_letter]:
+        name = queue.name.removesuffix(REFUSED)
+        superseded = await worker.run(
+            partial(superseded_by_journal, name, _waiting(queue), source.documents())
+        )
+        waiting = queue.each_waiting()
+        while superseded and (chunk := await worker.run(partial(next_chunk, waiting))):
+            for delivery in chunk:
+                if delivery.stored.position in superseded:
+                    await service.wait_for_capacity()
+                    marked = msgspec.structs.replace(delivery, stored=_marked(delivery.stored))
+                    store.move(queue, marked, queue.name, note=delivery.stored.note)
+    await wait_committed(store.journal.save_cursors(LANE), store)
+
+
+def _superseded(queue: DocumentQueue, source: DocumentStore, store: DocumentStore) -> set[Position]:
+    """Return the positions of the dead letters in `queue` with a later version in either store. Blocks."""
+    if not queue.is_dead_letter:
+        return set()
+    name = queue.name.removesuffix(REFUSED)
+    versions = LatestVersions(name, source.repetitions, source.journal.end(LANE))
+    versions.read(_waiting(queue), source.documents())
+    return superseded_by_journal(name, _waiting(queue), store.documents()) | {
+        stored.position for stored in _waiting(queue) if versions.is_superseded(stored)
+    }
+
+
+def _marked(stored: StoredDocument) -> StoredDocument:
+    return msgspec.structs.replace(stored, fields={**stored.fields, SUPERSEDED_AT_IMPORT: "true"})
+
+
+def _waiting(queue: DocumentQueue) -> Iterator[StoredDocument]:
+    return (delivery.stored for delivery in queue.each_waiting())
+
+
 def _key(stored: StoredDocument) -> tuple[str, int]:
     return stored.document.digest, stored.document.received_ns
 
 
 def _keys(queue: DocumentQueue) -> set[tuple[str, int]]:
-    return {_key(delivery.stored) for delivery in queue.each_waiting()}
+    return set(map(_key, _waiting(queue)))
 
 
 async def _copy(stored: StoredDocument, name: str, service: DocumentService, source: DocumentStore) -> None:
