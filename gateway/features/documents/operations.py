@@ -31,6 +31,8 @@ FOUND_MAX: Final = 10_000
 NO_DOCUMENT: Final = ((0, 0),)  # an ID that matches no document
 PART_BYTES: Final = 4 << 20  # chunk size when a document is downloaded in parts
 _CHUNK: Final = 64  # documents read per batch before they are stored
+_WINDOW_BYTES: Final = 4 << 20  # records that a replay holds in memory to put them in order
+_RECORD_BYTES: Final = 1 << 10  # approximate memory for a record without its content
 
 
 Translate: TypeAlias = Callable[[StoredDocument, str], Translation | None]
@@ -237,11 +239,15 @@ class DocumentOperations:
         """Yield a record of each document that is still stored, in the order of `matches`. Blocks.
 
         Dead-lettering and resending append copies in another order. Reading the originals takes one pass.
+        If retention has deleted them, reading the copies takes at most one pass for each window.
         """
         originals, copies = _RecordFinder(self._service), _RecordFinder(self._service)
-        for match in matches:
-            if stored := originals.find(match.id) or copies.find(match.position):
-                yield stored
+        store, _ = self._service.require_open()
+        for window in _windows(matches, store.settings.inline_bytes_max):
+            records = {match.id: originals.find(match.id) for match in window}
+            for match in sorted(window, key=lambda match: match.position):
+                records[match.id] = records[match.id] or copies.find(match.position)
+            yield from filter(None, records.values())
 
     async def _check_routed(self, name: str, matches: Iterable[DocumentMatch]) -> None:
         """Refuse a replay of documents that would be dead-lettered because no route selects their edit."""
@@ -402,6 +408,19 @@ class _RecordFinder:
         while self._current is not None and self._current.position < position:
             self._current = next(self._records, None)
         return self._current if self._current is not None and self._current.position == position else None
+
+
+def _windows(matches: Iterable[DocumentMatch], inline_bytes_max: int) -> Iterator[list[DocumentMatch]]:
+    """Split matches into groups whose records need about `_WINDOW_BYTES` of memory."""
+    window: list[DocumentMatch] = []
+    size_bytes = 0
+    for match in matches:
+        window.append(match)
+        size_bytes += _RECORD_BYTES + (match.size_bytes if match.size_bytes <= inline_bytes_max else 0)
+        if size_bytes >= _WINDOW_BYTES:
+            yield window
+            window, size_bytes = [], 0
+    yield window
 
 
 def _before(position: Position) -> Position:
