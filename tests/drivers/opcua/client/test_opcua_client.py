@@ -106,8 +106,12 @@ def test_response_arriving_at_connect_timeout_does_not_stop_link(tmp_path):
     async def scenario(server: socket.socket) -> None:
         loop, url = asyncio.get_running_loop(), f"127.0.0.1:{server.getsockname()[1]}"
         async with reading(tmp_path, url, "a: {at: /A}", waits="timeout: 500ms") as client:
-            with (await loop.sock_accept(server))[0] as first:
-                assert (await loop.sock_recv(first, 1000)).startswith(b"HEL")
+            first = (await loop.sock_accept(server))[0]
+            while not (hello := await loop.sock_recv(first, 1000)):  # a busy machine timed out before HEL
+                first.close()
+                first = (await within(5, loop.sock_accept(server)))[0]
+            with first:
+                assert hello.startswith(b"HEL")
                 first.send(acknowledge)
                 time.sleep(2.1)  # noqa: ASYNC251 - a busy gateway: response and timeout fall in one loop iteration
                 (await within(5, loop.sock_accept(server)))[0].close()
