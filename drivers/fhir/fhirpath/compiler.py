@@ -24,7 +24,7 @@ from drivers.fhir.fhirpath.functions.resources import resolve_strictly
 from drivers.fhir.fhirpath.functions.type_tests import as_type, is_type
 from drivers.fhir.fhirpath.limits import check_items
 from drivers.fhir.fhirpath.model import TypedValue, Types, ValueType
-from drivers.fhir.fhirpath.navigation import add_named, add_named_or_typed
+from drivers.fhir.fhirpath.navigation import add_named, add_named_or_typed, add_value
 from drivers.fhir.fhirpath.operators import (
     compile_arithmetic,
     compile_comparison,
@@ -114,6 +114,10 @@ class Compiler:
             add = add_named_or_typed
             if kinds is not None:
                 kinds = frozenset(kind.keys[name].type for kind in source.kinds or () if name in kind.keys)
+        elif self._is_rule and name == "value":
+            primitives = frozenset(kind for kind in source.kinds or () if kind.is_primitive)
+            if kinds is None or primitives:
+                add, kinds = add_value, None if kinds is None else kinds | primitives
         if kinds is not None and not kinds:
             named = types.find_by_name(name) if node.source is None else None
             if name in Quantity._fields and not source.kinds:
@@ -195,10 +199,12 @@ class Compiler:
             return of_truth(equivalent(left.run, right.run, wanted=sign == "~"))
         if sign in {"<", ">", "<=", ">="}:
             return of_truth(compile_comparison(left.run, right.run, sign, is_strict=self._is_rule))
-        if sign == "in":
-            return of_truth(is_member(left.run, right.run, is_constant=_is_constant(node.right)))
-        if sign == "contains":
-            return of_truth(is_member(right.run, left.run, is_constant=_is_constant(node.left)))
+        if sign in {"in", "contains"}:
+            item, collection = (left, right) if sign == "in" else (right, left)
+            is_constant = _is_constant(node.right if sign == "in" else node.left)
+            return of_truth(
+                is_member(item.run, collection.run, is_constant=is_constant, is_strict=self._is_rule)
+            )
         return compile_arithmetic(left.run, right.run, sign)
 
     def _variable(self, name: str, this: Kinds) -> Compiled:
@@ -356,7 +362,7 @@ def _union(operands: list[Compiled]) -> Compiled:
         for run in runs:
             result += run(items, context)
             check_items(result)
-        return distinct(result)
+        return distinct(result, context.timer)
 
     return Compiled(union, joined)
 

@@ -31,7 +31,7 @@ class Context:
         resource: Mapping[str, Any],
         *,
         root: Mapping[str, Any] | None = None,
-        resolve: Callable[[str], Mapping[str, Any] | None] = lambda _reference: None,
+        resolve: Callable[[Any], Mapping[str, Any] | None] | None = None,
         is_member: Callable[[str, Any], bool | None] = lambda _value_set, _code: None,
         conforms: Callable[[Mapping[str, Any], str], bool | None] = lambda _value, _profile: None,
         variables: Mapping[str, Any] | None = None,
@@ -42,10 +42,10 @@ class Context:
 
         `%resource` is `resource`; `%rootResource` is `root`, its container or else itself.
 
-        `resolve` returns the target of a reference, or None if it is unavailable; `#id` is resolved without
-        it. `is_member` returns whether a code, Coding or CodeableConcept (as JSON) is in the value set with
-        this URL. `conforms` returns whether a resource or element conforms to the profile with this URL. The
-        last two return None if the result cannot be determined.
+        `resolve` returns the target of a Reference or URL, or None if it is unavailable; without it, only
+        `#id` is resolved. `is_member` returns whether a code, Coding or CodeableConcept (as JSON) is in the
+        value set with this URL. `conforms` returns whether a resource or element conforms to the profile with
+        this URL. The last two return None if the result cannot be determined.
 
         `now` is the current time, or a function that is called once to get it. The resources of one document
         share a `timer`.

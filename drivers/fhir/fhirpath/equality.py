@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from fractions import Fraction
 from typing import Any, Final
 
 from drivers.fhir.fhirpath.errors import EvaluationError
-from drivers.fhir.fhirpath.limits import check_digits
+from drivers.fhir.fhirpath.limits import TICKS_PER_READING, Timer, check_digits
 from drivers.fhir.fhirpath.model import TypedValue, system_value
 from drivers.fhir.fhirpath.quantity import Quantity, in_coarser_unit, quantity_key
 from drivers.fhir.fhirpath.quantity import compare as compare_quantities
@@ -18,6 +18,15 @@ from drivers.fhir.fhirpath.temporal import Temporal
 
 _BLANK: Final = re.compile(r"\s")
 _NUMBERS: Final = (int, Decimal)
+_LARGE_VALUE_WORK: Final = TICKS_PER_READING // 4
+
+
+def metered(items: Iterable[Any], timer: Timer) -> Iterator[Any]:
+    """Yield items for comparison. Objects count towards the time limit, because they can have any size."""
+    for item in items:
+        if type(item) is TypedValue and not item.type.is_primitive:
+            timer.tick(_LARGE_VALUE_WORK)
+        yield item
 
 
 def is_number(value: Any) -> bool:
@@ -39,10 +48,12 @@ def _coerce(left: Any, right: Any) -> tuple[Any, Any]:
 
 
 def are_equal(left: Any, right: Any) -> bool | None:
-    """Evaluate `=` for two items. Return None if their precision or units make the result indeterminate."""
+    """Evaluate `=` for two items. Return None for a missing value, or if precision or units leave it open."""
     left, right = system_value(left), system_value(right)
     if type(left) is type(right) is str:
         return bool(left == right)
+    if left is None or right is None:
+        return None
     left, right = _coerce(left, right)
     if isinstance(left, Temporal) and isinstance(right, Temporal):
         if (left.kind == "Time") != (right.kind == "Time"):
@@ -50,12 +61,14 @@ def are_equal(left: Any, right: Any) -> bool | None:
         order = left.compare(right)
     elif isinstance(left, Quantity) and isinstance(right, Quantity):
         order = compare_quantities(left, right)
+    elif (type(left) is TypedValue) != (type(right) is TypedValue):
+        return False
     else:
         return bool(equality_key(left) == equality_key(right))
     return None if order is None else order == 0
 
 
-def are_collections_equal(left: Sequence[Any], right: Sequence[Any]) -> bool | None:
+def are_collections_equal(left: Sequence[Any], right: Sequence[Any], timer: Timer) -> bool | None:
     """Evaluate `=` for two collections. Return None if either is empty."""
     if not left or not right:
         return None
@@ -63,6 +76,8 @@ def are_collections_equal(left: Sequence[Any], right: Sequence[Any]) -> bool | N
         return False
     result: bool | None = True
     for left_item, right_item in zip(left, right, strict=True):
+        if type(left_item) is type(right_item) is TypedValue:
+            timer.tick(_LARGE_VALUE_WORK)
         is_equal = are_equal(left_item, right_item)
         if is_equal is False:
             return False
@@ -112,12 +127,12 @@ def _json_key(value: Any) -> Any:
     return ("boolean", value) if isinstance(value, bool) else value
 
 
-def distinct(items: Sequence[Any]) -> list[Any]:
+def distinct(items: Sequence[Any], timer: Timer) -> list[Any]:
     """Return the items without duplicates, keeping the first occurrence of each."""
     if len(items) < 2:
         return list(items)
     by_key: dict[Any, Any] = {}
-    for item in items:
+    for item in metered(items, timer):
         by_key.setdefault(equality_key(item), item)
     return list(by_key.values())
 
@@ -137,18 +152,19 @@ def are_equivalent(left: Any, right: Any) -> bool:
     return bool(_equivalence_key(left) == _equivalence_key(right))
 
 
-def are_collections_equivalent(left: Sequence[Any], right: Sequence[Any]) -> bool:
+def are_collections_equivalent(left: Sequence[Any], right: Sequence[Any], timer: Timer) -> bool:
     """Evaluate `~` for two collections: they must have equivalent items, in any order."""
     if len(left) != len(right):
         return False
     rest = list(right)
     for left_item in left:
-        index = next(
-            (number for number, right_item in enumerate(rest) if are_equivalent(left_item, right_item)), None
-        )
-        if index is None:
+        for index, right_item in enumerate(rest):
+            timer.tick(_LARGE_VALUE_WORK)  # strings are normalised, so they can be expensive too
+            if are_equivalent(left_item, right_item):
+                del rest[index]
+                break
+        else:
             return False
-        del rest[index]
     return True
 
 

@@ -64,6 +64,14 @@ def add_named_or_typed(types: Types, result: list[Any], item: TypedValue, name: 
         add_elements(types, result, item.content, name, child.type)
 
 
+def add_value(types: Types, result: list[Any], item: TypedValue, name: str) -> None:
+    """Like `add_named` for the name `value`, which is also a child of each primitive that has a value."""
+    if not item.type.is_primitive:
+        add_named(types, result, item, name)
+    elif item.value is not None:
+        result.append(TypedValue(item.type, item.value))
+
+
 def children(types: Types, items: Sequence[Any]) -> list[TypedValue]:
     """Return the direct children of these items, in JSON order."""
     result: list[TypedValue] = []

@@ -15,6 +15,7 @@ from drivers.fhir.fhirpath.equality import (
     compare,
     equality_key,
     is_number,
+    metered,
 )
 from drivers.fhir.fhirpath.errors import EvaluationError, LimitError, UndecidableError
 from drivers.fhir.fhirpath.limits import check_digits, check_length
@@ -91,7 +92,7 @@ def equals(left: Run, right: Run, *, wanted: bool, is_strict: bool) -> Truth:
         lhs, rhs = left(this, context), right(this, context)
         if not lhs or not rhs:
             return None
-        result = are_collections_equal(lhs, rhs)
+        result = are_collections_equal(lhs, rhs, context.timer)
         if result is None and is_strict:
             raise _indeterminate((*lhs, *rhs))
         return None if result is None else result is wanted
@@ -106,7 +107,7 @@ def equivalent(left: Run, right: Run, *, wanted: bool) -> Truth:
         lhs, rhs = left(this, context), right(this, context)
         if len(lhs) == len(rhs):
             context.spend(len(lhs) * (len(lhs) - 1) // 2)  # each item is searched for in the other collection
-        return are_collections_equivalent(lhs, rhs) is wanted
+        return are_collections_equivalent(lhs, rhs, context.timer) is wanted
 
     return truth
 
@@ -131,14 +132,14 @@ def compile_comparison(left: Run, right: Run, sign: str, *, is_strict: bool) -> 
     return truth
 
 
-def is_member(item: Run, collection: Run, *, is_constant: bool) -> Truth:
+def is_member(item: Run, collection: Run, *, is_constant: bool, is_strict: bool) -> Truth:
     """Compile `item in collection`. A constant collection is evaluated only once per resource."""
     slot = (is_member, collection)
 
     def keys(this: Items, context: Context) -> frozenset[Any]:
         cached = context.constants.get(slot) if is_constant else None
         if cached is None:
-            cached = frozenset(equality_key(member) for member in collection(this, context))
+            cached = frozenset(map(equality_key, metered(collection(this, context), context.timer)))
             context.spend(len(cached))
             if is_constant:
                 context.constants[slot] = cached
@@ -150,7 +151,10 @@ def is_member(item: Run, collection: Run, *, is_constant: bool) -> Truth:
             return None
         if len(items) > 1:
             raise EvaluationError(f"found {len(items)} items, expected one before the operator in")
-        return equality_key(items[0]) in keys(this, context)
+        [key] = map(equality_key, metered(items, context.timer))
+        if key is None and is_strict:
+            raise _indeterminate(items)
+        return key in keys(this, context)
 
     return truth
 

@@ -90,6 +90,23 @@ def variable_names(node: Any) -> Iterator[str]:
             yield from variable_names(getattr(node, field))
 
 
+def uses_input(node: Node) -> bool:
+    """Return whether an operand of an expression is a path from its input, not from a variable or literal."""
+    if isinstance(node, Child):
+        return node.name[:1].islower() if node.source is None else uses_input(node.source)
+    if isinstance(node, Call):
+        if node.source is None and node.name in {"iif", "now", "timeOfDay", "today"}:
+            return any(map(uses_input, node.arguments))
+        return node.source is None or uses_input(node.source)
+    if isinstance(node, Operation):
+        return uses_input(node.left) or uses_input(node.right)
+    if isinstance(node, Chain):
+        return any(map(uses_input, node.operands))
+    if isinstance(node, Sign | TypeTest):
+        return uses_input(node.operand)
+    return uses_input(node.source) if isinstance(node, Index) else node == Variable("$this")
+
+
 def contains_variable(node: Any, name: str) -> bool:
     """Return whether the variable occurs anywhere in a syntax tree."""
     return name in variable_names(node)

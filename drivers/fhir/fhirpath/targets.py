@@ -8,13 +8,14 @@ from typing import Any, Final
 from drivers.fhir.resource_types import RESOURCE_TYPES
 
 LITERAL: Final = re.compile(
-    r"(?P<base>(?:https?|HTTPS?)://\S+/)?(?P<type>[A-Z]\w+)/(?P<id>[A-Za-z0-9.-]{1,64})"
+    r"(?P<base>(?:https?|HTTPS?)://[^\s?#]+/)?(?P<type>[A-Z]\w+)/(?P<id>[A-Za-z0-9.-]{1,64})"
     r"(?:/_history/(?P<version>[A-Za-z0-9.-]{1,64}))?",
     re.ASCII,
 )
 """A reference URL that includes the resource type. FHIR R4, "References", "Literal References"."""
 
-_RELATIVE: Final = re.compile(r"(?P<type>[A-Za-z]+)[/?]")  # also a conditional reference or a malformed id
+# a conditional reference or a malformed id; a fragment would name a contained resource of any type
+_RELATIVE: Final = re.compile(r"(?P<type>[A-Za-z]+)(?:\?|/(?!.*#))")
 
 
 def declared_type(reference: Any) -> str | None:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from drivers.fhir.definitions.structure import Element, ElementType
+from drivers.fhir.fhirpath.targets import declared_type
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.nested_resources import is_resource_of
 from drivers.fhir.validation.references import resource_type_of
@@ -20,6 +21,15 @@ Match: TypeAlias = Callable[[Any, Examination], bool | None]
 
 _STEP: Final = re.compile(r"(?P<name>[\w$]+)(?:\((?P<argument>[^)]*)\))?(?:\.|$)")
 _SAME_VALUE: Final = frozenset({"$this", "ofType", "as"})
+
+
+class _AbsentTargetError(Exception):
+    """A discriminator's path leads through a reference whose target is outside the document."""
+
+    def __init__(self, type_name: str | None) -> None:
+        """`type_name` is the type of the target, if it is known."""
+        super().__init__()
+        self.type_name: Final = type_name
 
 
 class TextMatch:
@@ -78,13 +88,40 @@ def parse_discriminator_path(path: str) -> list[Step]:
 def build_predicate(compiler: Compiler, slice_: Element, kind: str, path: str) -> Match | None:
     """Return the predicate for one discriminator of a slice, or None if the slice does not constrain it."""
     steps = parse_discriminator_path(path)
+    match = _predicate(compiler, slice_, kind, steps)
+    if match is None or all(step.name != "resolve" for step in steps):
+        return match
+    types = _target_types(compiler, slice_, steps)
+
+    def match_if_available(value: Any, examination: Examination) -> bool | None:
+        try:
+            return match(value, examination)
+        except _AbsentTargetError as absent:
+            return False if types and absent.type_name and not _is_type(absent.type_name, types) else None
+
+    return match_if_available
+
+
+def _target_types(compiler: Compiler, slice_: Element, steps: Sequence[Step]) -> Collection[str]:
+    """Return the resource types that a slice allows at its path's `resolve()`, or none if they are open."""
+    first, *others = (index for index, step in enumerate(steps) if step.name == "resolve")
+    spots = _discriminated_elements(compiler, slice_, steps[:first])
+    urls = [url for spot in spots for type_ in spot.types for url in type_.target_profiles]
+    structures = [structure for url in urls if (structure := compiler.definitions.type(url)) is not None]
+    return () if others or len(structures) < len(urls) else {structure.type for structure in structures}
+
+
+def _predicate(compiler: Compiler, slice_: Element, kind: str, steps: Sequence[Step]) -> Match | None:
     spots = list(_discriminated_elements(compiler, slice_, steps))
     if kind == "exists":
-        return _exists(steps, is_wanted=all(spot.element is None or spot.element.max != 0 for spot in spots))
+        is_allowed = all(spot.element is None or spot.element.max != 0 for spot in spots)
+        if spots and _selected_type(steps):
+            is_allowed = any(spot.types and (spot.element is None or spot.element.max != 0) for spot in spots)
+        return _exists(steps, spots, is_wanted=is_allowed)
     if kind == "type":
         return _type(steps, spots)
     if spots and all(spot.element is not None and spot.element.max == 0 for spot in spots):
-        return _exists(steps, is_wanted=False)
+        return _exists(steps, spots, is_wanted=False)
     match = _profile(steps, spots) if kind == "profile" else _value(compiler, steps, spots)
     profiles = (profile for type_ in slice_.types for profile in type_.profiles)
     if match is None and not (spots and all(map(compiler.definitions.type, profiles))):
@@ -191,9 +228,7 @@ def _finder(steps: Sequence[Step]) -> Callable[[Any, Examination], Sequence[Any]
         values: Sequence[Any] = [value]
         for step in steps:
             if step.name == "resolve":
-                values = [
-                    target for item in values if (target := examination.scope.resolve(item)) is not None
-                ]
+                values = list(_targets(values, examination))
             elif step.name not in _SAME_VALUE:
                 values = _elements_at(values, [step.name])
                 if step.argument:
@@ -203,6 +238,17 @@ def _finder(steps: Sequence[Step]) -> Callable[[Any, Examination], Sequence[Any]
         return values
 
     return find
+
+
+def _targets(references: Sequence[Any], examination: Examination) -> Iterator[Any]:
+    """Yield the targets of references. Raises `_AbsentTargetError`."""
+    for reference in references:
+        target = examination.scope.follow(reference)
+        address = reference.get("reference") if isinstance(reference, dict) else reference
+        if target is not None:
+            yield target
+        elif not (isinstance(address, str) and address.startswith("#")):
+            raise _AbsentTargetError(declared_type(reference) if len(references) == 1 else None)
 
 
 def _elements_at(value: Any, names: Sequence[str]) -> Sequence[Any]:
@@ -229,9 +275,28 @@ def _elements_at(value: Any, names: Sequence[str]) -> Sequence[Any]:
     return values
 
 
-def _exists(steps: Sequence[Step], *, is_wanted: bool) -> Match:
-    find = _finder(steps)
-    return lambda value, examination: bool(find(value, examination)) is is_wanted
+def _selected_type(steps: Sequence[Step]) -> str:
+    """Return the type in the `ofType()` that ends a path, or an empty string."""
+    return steps[-1].argument if steps and steps[-1].name in {"ofType", "as"} else ""
+
+
+def _exists(steps: Sequence[Step], spots: Sequence[DiscriminatedElement], *, is_wanted: bool) -> Match:
+    """Return a match by the presence of an element. A primitive that has only extensions is present."""
+    code = _selected_type(steps)
+    steps = [step for step in steps if step.name not in _SAME_VALUE]
+    if not steps or steps[-1].name == "resolve" or steps[-1].argument:
+        find_last = _finder(steps)
+        return lambda value, examination: bool(find_last(value, examination)) is is_wanted
+    find, name = _finder(steps[:-1]), steps[-1].name
+    may_be_choice = not spots or any(spot.element is None or spot.element.is_choice for spot in spots)
+    keys = re.compile(f"_?{re.escape(name)}{'(?:[A-Z].*)?' if may_be_choice else ''}")
+
+    def has_element(item: Any) -> bool:
+        if code:
+            return _has_typed(item, name, (code,))
+        return isinstance(item, dict) and any(map(keys.fullmatch, item))
+
+    return lambda value, examination: any(map(has_element, find(value, examination))) is is_wanted
 
 
 def _type(steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
@@ -26,6 +27,7 @@ from drivers.fhir.validation.validator import Validator
 from gateway.core.validation import Finding, Verdict
 
 NO_RESOURCE: Final = "no resource"
+_XML_START: Final = re.compile(rb"(?:\xef\xbb\xbf)?\s*<|\xff\xfe<\x00|\xfe\xff\x00<")
 FindLines: TypeAlias = Callable[[Collection[Steps]], Mapping[Steps, int]]
 
 
@@ -209,8 +211,7 @@ def _resource_type(resource: Resource) -> str:
 
 def is_xml(data: bytes) -> bool:
     """Return whether data starts like an XML document."""
-    start = data[:64].removeprefix(b"\xef\xbb\xbf").lstrip()
-    return start.startswith((b"<", b"\xff\xfe<\x00", b"\xfe\xff\x00<"))
+    return _XML_START.match(data) is not None
 
 
 def _validate_xml(data: bytes, validator: Validator, findings: Findings) -> str:

@@ -125,7 +125,7 @@ def get_context(compiler: Compiler, examination: Examination) -> Context:
         scope.context = Context(
             scope.resource,
             root=scope.container,
-            resolve=scope.resolve,
+            resolve=scope.follow,
             is_member=compiler.value_sets.is_member,
             conforms=conforms,
             now=current_time,

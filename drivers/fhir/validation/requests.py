@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any, Final
+from urllib.parse import unquote
 
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.examination import Examination, format_value
@@ -20,7 +21,8 @@ def check_request(entry: Mapping[str, Any], path: ElementPath, examination: Exam
     method, url = request.get("method"), request.get("url")
     if method not in ("POST", "PUT", "PATCH") or not isinstance(url, str):
         return
-    segments = url.partition("?")[0].strip("/").split("/")
+    address, _, search = url.partition("?")
+    segments = unquote(address).strip("/").split("/")
     if segments[-1].startswith("$") or segments[-1] == "_search":
         return  # an operation or a search takes any resource, or none
     resource, at = entry.get("resource"), (path, "resource")
@@ -30,11 +32,16 @@ def check_request(entry: Mapping[str, Any], path: ElementPath, examination: Exam
         return  # a patch is a Binary or Parameters
     name, id_ = resource.get("resourceType"), resource.get("id")
     url_type, url_id = _target(segments)
-    if not url_type or not isinstance(name, str) or name not in RESOURCE_TYPES:
+    if not isinstance(name, str) or name not in RESOURCE_TYPES:
         return
-    if url_type != name:
-        expected = f"a URL for {name}, the type of the resource"
-        examination.report(((path, "request"), "url"), f"a URL for {url_type}", expected, rule=_RULE)
+    at_url = ((path, "request"), "url")
+    if not url_type and (":" in address or name == "Bundle"):  # a Bundle may be posted to the base URL
+        examination.cannot_check(at_url, "the target of a request", "its URL does not name a resource type")
+    elif url_type != name:
+        found = f"a URL for {url_type}" if url_type else format_value(url)
+        examination.report(at_url, found, f"a URL for {name}, the type of the resource", rule=_RULE)
+    elif method == "PUT" and not url_id and not search:
+        examination.report(at_url, format_value(url), f"{name}/id or {name}?search", rule=_RULE)
     elif method == "PUT" and url_id and id_ != url_id:
         found = "nothing" if id_ is None else format_value(id_)
         examination.report((at, "id"), found, f"{format_value(url_id)}, the id in request.url", rule=_RULE)

@@ -31,6 +31,7 @@ class Entries:
         self._by_url: Final[dict[tuple[str, str | None], list[Mapping[str, Any]]]] = {}
         self._urls: Final[dict[int, str]] = {}  # keyed by the id() of each resource
         self._names: Final[set[str]] = set()  # such as Patient/1
+        self._scopes: dict[int, Scope] | None = None  # keyed by the id() of each reference
         for url, resource in _bundle_entries(holder) if self.is_bundle else _parameter_entries(holder):
             meta = resource.get("meta")
             version = meta.get("versionId") if isinstance(meta, dict) else None
@@ -42,6 +43,12 @@ class Entries:
     def url_of(self, resource: Any) -> str | None:
         """Return the fullUrl of a resource: empty if it has none, and None if it is not an entry."""
         return self._urls.get(id(resource))
+
+    def scope_of(self, reference: Any) -> Scope | None:
+        """Return the scope of the resource that holds this Reference or URL, or None if none does."""
+        if self._scopes is None:
+            self._scopes = dict(_references_in(Scope(self.holder, entries=self)))
+        return self._scopes.get(id(reference))
 
     def has_name(self, name: str) -> bool:
         """Return whether an entry has this type and id, such as Patient/1, whatever its fullUrl."""
@@ -63,6 +70,23 @@ class Entries:
     def find(self, reference: str, url: str) -> Mapping[str, Any] | None:
         """Return the first result of `matches`, or None."""
         return next(iter(self.matches(reference, url)), None)
+
+
+def _references_in(outermost: Scope) -> Iterator[tuple[int, Scope]]:
+    """Yield the id() of each Reference, its URL and each canonical `#id`, with the scope of its resource."""
+    waiting = [(outermost.resource, outermost)]
+    while waiting:
+        parent, scope = waiting.pop()
+        for name, content in parent.items():
+            if name == "reference":
+                yield id(parent), scope
+            for child in content if isinstance(content, list) else (content,):
+                if isinstance(child, dict):
+                    is_resource = "resourceType" in child and name in {"resource", "outcome"}
+                    waiting.append((child, scope.for_value(child) if is_resource else scope))
+                # Python shares strings of one character, so their id() does not identify a place
+                elif isinstance(child, str) and len(child) > 1 and (name == "reference" or child[0] == "#"):
+                    yield id(child), scope
 
 
 def _name(resource: Mapping[str, Any]) -> str:
@@ -160,6 +184,11 @@ class Scope:
         if address.startswith("#"):
             return self.container if address == "#" else self.contained().get(address[1:])
         return None if self.entries is None else self.entries.find(address, self.url)
+
+    def follow(self, reference: Any) -> Mapping[str, Any] | None:
+        """Like `resolve`, for a Reference or URL that may belong to another entry of the Bundle."""
+        owner = None if self.entries is None else self.entries.scope_of(reference)
+        return (owner or self).resolve(reference)
 
     def for_value(self, value: Any) -> Scope:
         """Return the scope of a referenced resource. An element has the scope of its resource."""

@@ -102,13 +102,21 @@ class SliceGroup:
         slices = self._slices
         sorted_items: list[list[tuple[int, Any]]] = [[] for _ in slices]
         undetermined_slices: set[str] = set()
-        last = -1
+        earliest = 0  # the first slice that the next item may belong to
         for item in items:
             index, value = item
             position = self._position(value, examination, undetermined_slices)
             if position < len(slices):
                 sorted_items[position].append(item)
                 slices[position].check(value, (path, index), examination)
+                if position < earliest:
+                    expected, rule = (
+                        "the order defined by the profile",
+                        rule_name(self._element, "ordered slicing"),
+                    )
+                    examination.report((path, index), "a slice out of order", expected, rule=rule)
+                elif self._slicing.is_ordered:
+                    earliest = position
             else:
                 if check_rest is not None:
                     check_rest(value, (path, index), examination)
@@ -116,12 +124,8 @@ class SliceGroup:
                     expected = f"one of {', '.join(member.element.slice_name for member in slices)}"
                     rule = rule_name(self._element, "closed slicing")
                     examination.report((path, index), "an item that matches no slice", expected, rule=rule)
-            if position < last and (self._slicing.is_ordered or self._is_late(last)):
-                rule = rule_name(self._element, "ordered slicing")
-                examination.report(
-                    (path, index), "a slice out of order", "the order defined by the profile", rule=rule
-                )
-            last = max(last, position)
+                elif self._slicing.rules == "openAtEnd" and not undetermined_slices:
+                    earliest = position
         for name in sorted(undetermined_slices):
             examination.cannot_check(path, f"slice {name}", "its items cannot be identified")
         for member, slice_items in zip(slices, sorted_items, strict=True):
@@ -145,10 +149,6 @@ class SliceGroup:
             if holds is None:
                 undetermined_slices.add(member.element.slice_name)
         return len(self._slices)
-
-    def _is_late(self, last: int) -> bool:
-        """Return whether an unsliced item came earlier, although such items are allowed only at the end."""
-        return self._slicing.rules == "openAtEnd" and last == len(self._slices)
 
 
 def _check_cardinality(slice_: Element, count: int, path: ElementPath, examination: Examination) -> None:

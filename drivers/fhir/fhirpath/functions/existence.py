@@ -7,7 +7,7 @@ from typing import Final
 
 from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, as_predicate, of_truth
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.equality import equality_key
+from drivers.fhir.fhirpath.equality import equality_key, metered
 from drivers.fhir.fhirpath.errors import EvaluationError, LimitError, UndecidableError
 from drivers.fhir.fhirpath.model import system_value
 from drivers.fhir.fhirpath.operators import compile_not
@@ -98,7 +98,7 @@ def _is_distinct(call: Invocation) -> Compiled:
 
     def is_distinct(this: Items, context: Context) -> bool:
         items = run(this, context)
-        return len(items) < 2 or len({equality_key(item) for item in items}) == len(items)
+        return len(items) < 2 or len(set(map(equality_key, metered(items, context.timer)))) == len(items)
 
     return of_truth(is_distinct)
 
@@ -109,7 +109,8 @@ def _subset(*, is_superset: bool) -> Function:
 
         def contained(this: Items, context: Context) -> bool:
             keys, other_keys = (
-                {equality_key(item) for item in evaluate(this, context)} for evaluate in (run, other)
+                set(map(equality_key, metered(evaluate(this, context), context.timer)))
+                for evaluate in (run, other)
             )
             context.spend(len(other_keys))
             return keys >= other_keys if is_superset else keys <= other_keys

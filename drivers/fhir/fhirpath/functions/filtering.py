@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, Run, as_predicate
+from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, Run, as_predicate, single
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.equality import equality_key
+from drivers.fhir.fhirpath.equality import equality_key, metered
 from drivers.fhir.fhirpath.errors import ExpressionError
 from drivers.fhir.fhirpath.limits import check_items
 from drivers.fhir.fhirpath.model import TypedValue
@@ -60,7 +60,10 @@ def _repeat(*, is_distinct: bool) -> Function:
                 context.spend(len(waiting) + _STEPS_PER_ROUND)
                 new = _project(project, spread(waiting, context), context)
                 if is_distinct:
-                    keys = {equality_key(projected): projected for projected in reversed(new)}
+                    keys = {
+                        equality_key(projected): projected
+                        for projected in metered(reversed(new), context.timer)
+                    }
                     new = [projected for key, projected in reversed(keys.items()) if key not in seen]
                     seen |= keys.keys()
                 result += new
@@ -77,14 +80,14 @@ def _extension(call: Invocation) -> Compiled:
     run, run_url, types = call.source.run, call.at_call_site(0).run, call.types
 
     def extension(this: Items, context: Context) -> Items:
-        urls = run_url(this, context)
-        if not urls:
+        url = single(run_url(this, context))
+        if url is None:
             return ()
         extensions: list[Any] = []
         for item in run(this, context):
             if type(item) is TypedValue:
                 add_named(types, extensions, item, "extension")
-        return [candidate for candidate in extensions if candidate.value.get("url") == urls[0]]
+        return [candidate for candidate in extensions if candidate.value.get("url") == url]
 
     kind = call.types.find_by_name("Extension")
     return Compiled(extension, None if kind is None else frozenset({kind}))

@@ -83,7 +83,7 @@ def _resolver(
         for item in run(this, context):
             value = item.value if type(item) is TypedValue else item
             reference = value.get("reference") if isinstance(value, dict) else value
-            resource = _resolve_reference(reference, context) if isinstance(reference, str) else None
+            resource = context.resolve(value) if context.resolve else _find_contained(reference, context)
             if resource is None and not (isinstance(reference, str) and reference.startswith("#")):
                 resource = substitute(value)
             if resource is not None:
@@ -93,9 +93,9 @@ def _resolver(
     return Compiled(resolve)
 
 
-def _resolve_reference(reference: str, context: Context) -> Mapping[str, Any] | None:
-    if not reference.startswith("#"):
-        return context.resolve(reference)
+def _find_contained(reference: Any, context: Context) -> Mapping[str, Any] | None:
+    if not isinstance(reference, str) or not reference.startswith("#"):
+        return None
     if reference == "#":
         return context.root
     contained = context.root.get("contained")

@@ -10,7 +10,7 @@ from typing import Final
 from drivers.fhir.fhirpath.errors import EvaluationError
 from drivers.fhir.fhirpath.patterns import is_full_match
 from drivers.fhir.fhirpath.quantity import UCUM
-from drivers.fhir.fhirpath.targets import LITERAL
+from drivers.fhir.fhirpath.targets import LITERAL, declared_type
 from drivers.fhir.fhirpath.units import read_unit
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.conformance import check_conforms
@@ -183,9 +183,7 @@ class AnswerCheck:
         address = value.text("reference")
         target = examination.scope.resolve(address)
         literal = LITERAL.fullmatch(address)
-        type_name = member(target, "resourceType", str) or (
-            literal["type"] if literal else value.text("type")
-        )
+        type_name = member(target, "resourceType", str) or declared_type(value.content)
         if "?" not in address and len(address.split()) > 1:
             self._report("a URL without whitespace", "type")
         elif literal and type_name not in RESOURCE_TYPES:

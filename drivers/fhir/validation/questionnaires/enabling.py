@@ -12,11 +12,18 @@ from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
 from drivers.fhir.fhirpath.expressions import compile_query
 from drivers.fhir.fhirpath.model import TypedValue, get_type_registry
 from drivers.fhir.fhirpath.parser import parse
-from drivers.fhir.fhirpath.syntax import variable_names
+from drivers.fhir.fhirpath.syntax import uses_input, variable_names
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.invariants import current_time
 from drivers.fhir.validation.questionnaires.forms import Condition, Form, Item
-from drivers.fhir.validation.questionnaires.values import Json, Value, member, objects, read_value
+from drivers.fhir.validation.questionnaires.values import (
+    Json,
+    Value,
+    member,
+    objects,
+    read_value,
+    valueless_type,
+)
 
 _EXPRESSION: Final = "sdc-questionnaire-enableWhenExpression"
 _ORDERS: Final = {">": operator.gt, "<": operator.lt, ">=": operator.ge, "<=": operator.le}
@@ -37,7 +44,7 @@ class Enabling:
         self._context: Final = Context(
             response,
             root=examination.scope.container,
-            resolve=examination.scope.resolve,
+            resolve=examination.scope.follow,
             is_member=form.value_sets.is_member,
             now=current_time,
             timer=self._timer,
@@ -85,7 +92,10 @@ class Enabling:
                 answers = [answer for occurrence in found for answer in objects(occurrence, "answer")]
             self._timer.tick(len(answers) + 1)
             values = [value for value in map(read_value, answers) if value is not None]
-            self._results[key] = _test(condition, values)
+            result = _test(condition, values)
+            if len(values) < len(answers) and any(map(valueless_type, answers)):
+                result = _test_with_unknown_value(condition, result=result)
+            self._results[key] = result
         return self._results[key]
 
     def _descend(self, holder: Json, steps: Iterable[Item]) -> Sequence[Json]:
@@ -123,7 +133,12 @@ class Enabling:
     def _run(self, text: str, expression: Value, lineage: Sequence[Item]) -> Items:
         definitions = self._examination.validator.definitions
         self._timer.tick()
-        names = set(variable_names(parse(text)))
+        node = parse(text)
+        names = set(variable_names(node))
+        # SDC starts a path at the item and the official validator at the response; only the response can be
+        # meant if the item has no children
+        if len(lineage) > 1 and lineage[-1].children and uses_input(node):
+            raise UndecidableError("its expression is relative to an item")
         if len(lineage) > 1 and "%context" in names:
             raise UndecidableError("its expression uses %context, which is not available for an item")
         if text not in self._form.queries:
@@ -177,6 +192,13 @@ def _test(condition: Condition, answers: Sequence[Value]) -> bool | None:
     if condition.operator != "!=" or len(set(equal)) != 1 or equal[0] is None:
         return None
     return not equal[0]
+
+
+def _test_with_unknown_value(condition: Condition, *, result: bool | None) -> bool | None:
+    """Return the result of a condition if a further answer has only extensions instead of a value."""
+    if condition.operator == "exists":
+        return None if result is None else condition.answer == Value("Boolean", True)
+    return True if result and condition.operator != "!=" else None
 
 
 def _is_equal(answer: Value, expected: Value) -> bool | None:

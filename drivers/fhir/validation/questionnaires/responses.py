@@ -13,7 +13,14 @@ from drivers.fhir.validation.questionnaires.answers import ANSWER_TYPES, AnswerC
 from drivers.fhir.validation.questionnaires.enabling import Enabling
 from drivers.fhir.validation.questionnaires.forms import Form, Item
 from drivers.fhir.validation.questionnaires.lookup import FormFinder
-from drivers.fhir.validation.questionnaires.values import Json, Value, member, objects, read_value
+from drivers.fhir.validation.questionnaires.values import (
+    Json,
+    Value,
+    member,
+    objects,
+    read_value,
+    valueless_type,
+)
 
 _Located: TypeAlias = tuple[Json, ElementPath]
 
@@ -136,7 +143,7 @@ class _ResponseCheck:
         if len(found) > 1 and not item.repeats:
             self._report(found[1][1], f"the item {item.link_id!r} {len(found)} times", "it once", "max 1")
         is_group = item.type == "group"
-        count = len(answered) if is_group else sum(len(objects(source, "answer")) for source, _at in found)
+        count = len(answered) if is_group else sum(_count_answers(source) for source, _at in found)
         if is_enabled or count:
             self._check_count(item, count, path)
         for source, at in found:
@@ -177,6 +184,8 @@ class _ResponseCheck:
                 if len(answers) > 1 and item.exclusive_options and value.key() in item.exclusive_options:
                     expected = f"no other answer to {item.link_id!r}, because this option is exclusive"
                     self._report(path, f"{value} among {len(answers)} answers", expected, "optionExclusive")
+            elif (type_name := valueless_type(answer)) and type_name not in ANSWER_TYPES[item.type]:
+                AnswerCheck(self._form, item, Value(type_name, None), path, self._examination).run()
             if item.children or "item" in answer:
                 self.check_items(item, [*holders, answer], path)
 
@@ -185,6 +194,11 @@ def _located(holder: Json, name: str, path: ElementPath) -> Iterator[_Located]:
     for index, child in enumerate(member(holder, name, list) or ()):
         if isinstance(child, dict):
             yield child, ((path, name), index)
+
+
+def _count_answers(source: Json) -> int:
+    """Count the answers that have a value or an extension, not those that only hold nested items."""
+    return sum(not answer.keys() <= {"id", "item"} for answer in objects(source, "answer"))
 
 
 def _has_answer(source: Json) -> bool:

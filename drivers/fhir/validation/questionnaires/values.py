@@ -86,6 +86,12 @@ def objects(holder: Any, name: str) -> Sequence[Json]:
     return [item for item in member(holder, name, list) or () if isinstance(item, dict)]
 
 
+def valueless_type(answer: Json) -> str:
+    """Return the type of an answer's primitive value if it has only extensions, or else an empty string."""
+    keys = (key for key in answer if key.startswith("_value") and key[1:] not in answer)
+    return next(keys, "").removeprefix("_value")
+
+
 def read_value(holder: Json, prefix: str = "value") -> Value | None:
     """Return the value of the choice element `prefix[x]`, or None if it is absent or malformed."""
     for key, content in holder.items():

@@ -299,7 +299,7 @@ def test_member_of_and_conforms_to_use_callbacks() -> None:
 def test_resolve_uses_the_callback() -> None:
     doctor = {"resourceType": "Practitioner", "gender": "female"}
     expression = "generalPractitioner.resolve().ofType(Practitioner).gender = 'female'"
-    assert is_met("Patient", expression, PATIENT, resolve={"Practitioner/1": doctor}.get)
+    assert is_met("Patient", expression, PATIENT, resolve=lambda _reference: doctor)
 
 
 def test_untrusted_patterns_do_not_backtrack() -> None:

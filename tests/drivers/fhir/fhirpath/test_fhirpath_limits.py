@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 import time
 from decimal import Decimal
+from types import SimpleNamespace
 
 import pytest
 
@@ -66,6 +68,23 @@ def test_nested_iteration_ends_at_the_time_limit(monkeypatch):
     monkeypatch.setattr(limits, "CPU_S_MAX", 0.02)
     assert "CPU time" in outcome("%context.name.given.all(" * 5 + "true" + ")" * 5)
     assert outcome("name.exists()") == "met"
+
+
+@pytest.mark.parametrize(
+    "comparison",
+    [
+        "isDistinct()", "distinct()", "repeat($this)", "subsetOf(%resource)", "exclude(%resource)",
+        "intersect(%resource)", "union(%resource)", "exists() and (name | 1).exists()",
+        "exists() and name = name", "exists() and name ~ name", "exists() and 1 in name",
+        "where($this in %resource)",
+    ],
+)  # fmt: skip
+def test_comparing_objects_counts_towards_the_time_limit(monkeypatch, comparison):
+    """Twenty objects are too few to make the timer read its clock by their number alone."""
+    readings = itertools.count(step=limits.CPU_S_MAX)
+    monkeypatch.setattr(limits, "time", SimpleNamespace(thread_time=lambda: next(readings)))
+    patient = {"resourceType": "Patient", "name": [{"text": "a"}] * 20}
+    assert "CPU time" in outcome(f"(name.{comparison}).exists()", patient)
 
 
 def test_huge_quantity_in_a_resource_is_not_converted():

@@ -133,6 +133,9 @@ TWO_CONDITIONS = [when("a", "exists", "Boolean", True), when("a", "=", "Boolean"
 IF_ADULT = [ask("a", "integer"), {**B, "enableWhen": [when("a", ">=", "Integer", 18)]}]
 EXCLUSIVE = {"valueString": "none", **extension("questionnaire-optionExclusive", "Boolean", True)}
 SYMPTOMS = ask("a", "choice", repeats=True, answerOption=[{"valueString": "cough"}, EXCLUSIVE])
+UNKNOWN = extension("data-absent-reason", "Code", "unknown")
+A_UNKNOWN = {"linkId": "a", "answer": [{"_valueBoolean": UNKNOWN}]}
+PATIENTS = ask("a", "reference", **extension("questionnaire-referenceResource", "Code", "Patient"))
 
 
 def group(*items):
@@ -184,6 +187,18 @@ STRUCTURES = [  # the questions, the answers and the findings
     ([A, by_expression("%resource.item.where(linkId = 'a').answer.value")], [YES, B_YES], ""),
     ([A, by_expression("%resource.item.where(linkId = 'a').answer.value")], [NO, B_YES], "enableWhen"),
     ([by_expression("%patient.active")], [B_YES], "?"),
+    ([{**by_expression("item.where(linkId = 'a').exists()"), "type": "group", "item": [A]}],
+     [{"linkId": "b", "item": [YES]}], "?"),
+    ([A, {**by_expression("iif(%resource.item.exists(linkId = 'x'), true)"), "item": [ask("c", "string")]}],
+     [YES, B_YES], "enableWhen"),
+    ([A], [{"linkId": "a", "answer": [{"_valueString": UNKNOWN}]}], "type"),
+    ([A, IF_A], [A_UNKNOWN, B_YES], "?"),
+    ([A, {**B, "enableWhen": [when("a", "exists", "Boolean", True)]}], [A_UNKNOWN, B_YES], ""),
+    ([A, {**B, "enableWhen": [when("a", "exists", "Boolean", False)]}], [A_UNKNOWN, B_YES], "enableWhen"),
+    ([{**REQUIRED_B, "item": [A]}], [{"linkId": "b", "answer": [{"item": [YES]}]}], "min"),
+    ([PATIENTS], [reply("a", "Reference", {"type": f"{CORE}Patient"})], ""),
+    ([PATIENTS], [reply("a", "Reference", {"reference": "Group?name=x"})], "referenceResource"),
+    ([PATIENTS], [reply("a", "Reference", {"reference": "http://a.test/people/1"})], "?"),
     ([by_expression("answer.exists(")], [B_YES], "?"),
     ([SYMPTOMS], [reply("a", "String", "none")], ""),
     ([SYMPTOMS], [reply("a", "String", "cough", "none")], "optionExclusive"),
