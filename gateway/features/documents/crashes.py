@@ -83,6 +83,8 @@ class CrashGuard:
             if crashes < CRASHES_MAX:  # the cause may be temporary, such as low memory
                 raise LinkError(f"document {id_text(stored.id)}: {error}") from None
             return str(error)
+        finally:
+            del response  # its exception refers to this frame, and the cycle would keep the document
 
     def discard(self, stored: StoredDocument) -> None:
         """Drop the crash count of a document whose delivery has finished."""

@@ -329,6 +329,7 @@ class DocumentSender:
                 rejection = await self._guard.await_response(delivery.stored, response)
             finally:
                 self._is_stored.pop(delivery.stored.position, None)
+                del response  # its exception refers to this frame, and the cycle would keep the document
             await self._audit(delivery, rejection)
             await wait_committed(self._complete_delivery(delivery, rejection), self._store)
         except HoldQueue as error:
