@@ -128,10 +128,12 @@ def called_by_modality(on_report):
         calling = modality.associate(
             *listener.getsockname(), evt_handlers=[(evt.EVT_N_EVENT_REPORT, on_report)]
         )
+        connection = calling.dul.socket.socket
         try:
             yield accepted.get(timeout=TIMEOUT_S), calling
         finally:
             calling.abort()
+            connection.close()  # the library leaves it open if the peer has disconnected
             assert ended.wait(TIMEOUT_S)
 
 
