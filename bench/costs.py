@@ -22,6 +22,7 @@ import yaml
 
 from bench.rig import ROOT, Proc, RigError, broker, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
+from bench.simulated_site import simulated_part
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.core.errors import LinkError
@@ -106,10 +107,8 @@ class RunningSite:
         self._devices.json_line()
         tags = [tag.model for device in loaded.devices.values() for tag in device.tags.values()]
         self._read = sum(hasattr(tag, "at") for tag in tags)
-        documents = loaded.section(DocumentsSpec)
-        self._sends = documents is not None and any(
-            source.driver != "uplink" for source in documents.sources.values()
-        )
+        documents = simulated_part(loaded).section(DocumentsSpec)
+        self._sends = documents is not None and bool(documents.sources)
         if "cluster" in loaded.sections:
             subprocess.run(
                 [GATEWAY, "cluster", "init", site, "--state", state], check=True, capture_output=True

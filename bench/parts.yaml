@@ -89,15 +89,15 @@ DICOM:
       sources: {ct: {driver: dicom, listen: "127.0.0.1:11112", title: GATEWAY, callers: {CT1: [127.0.0.1]}}}
       destinations: {pacs: {driver: dicom, host: "127.0.0.1:11113", title: PACS}}
       routes: [{from: ct, to: pacs}]
-DICOMweb:
+
+# More uplinks, and servers without a client
+DICOMweb server:
   beside: no device
   adds:
     documents:
       sources: {web: {driver: dicomweb, listen: "127.0.0.1:18042"}}
-      destinations: {web-pacs: {driver: dicomweb, url: "http://127.0.0.1:18043/dicom-web"}}
-      routes: [{from: web, to: web-pacs}]
-
-# More uplinks, and servers without a client
+      destinations: {files: {driver: folder, path: "$FOLDER/files"}}
+      routes: [{from: web, to: files}]
 Sparkplug:
   beside: Modbus
   adds:

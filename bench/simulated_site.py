@@ -17,11 +17,14 @@ from gateway.aio.clock import SystemClock
 from gateway.client.simulate.site import SimulatedSite
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
+from gateway.config.site import Site
 from gateway.core.clock import TrustedClock
 from gateway.core.point import Value
 from gateway.features.demo.whole_plant.run import IMAGE_EVERY_NS, MESSAGE_EVERY_NS, STEP_NS
 from gateway.features.demo.whole_plant.simulators import simulators_of
 from gateway.pipeline.plan.kinds import kinds
+
+WITHOUT_PEER = frozenset({"uplink", "folder", "dicomweb"})
 
 
 class DocumentCount:
@@ -42,13 +45,20 @@ class DocumentCount:
         self.counts["arrived"] += 1
 
 
+def simulated_part(site: Site) -> Site:
+    """Return the site without the document sources and destinations that have no simulated peer."""
+    if (documents := site.section(DocumentsSpec)) is None:
+        return site
+    sources = {name: end for name, end in documents.sources.items() if end.driver not in WITHOUT_PEER}
+    destinations = {
+        name: end for name, end in documents.destinations.items() if end.driver not in WITHOUT_PEER
+    }
+    return site.with_spec("documents", replace(documents, sources=sources, destinations=destinations))
+
+
 async def run_simulators(folder: Path) -> None:
     """Run the simulators until the process is terminated."""
-    site, count = load(folder / "site", kinds()), DocumentCount()
-    if (documents := site.section(DocumentsSpec)) is not None:  # folders and uplinks need no simulated peer
-        sources = {name: end for name, end in documents.sources.items() if end.driver != "uplink"}
-        destinations = {name: end for name, end in documents.destinations.items() if end.driver != "folder"}
-        site = site.with_spec("documents", replace(documents, sources=sources, destinations=destinations))
+    site, count = simulated_part(load(folder / "site", kinds())), DocumentCount()
     simulated = SimulatedSite(
         site=site,
         clock=TrustedClock(SystemClock()),

@@ -5,8 +5,10 @@ import pytest
 from bench import costs
 from bench.rig import RigError
 from bench.rows import Plan
+from bench.simulated_site import simulated_part
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
+from gateway.features.demo.whole_plant.simulators import simulators_of
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.service_list import service_kinds
@@ -20,6 +22,7 @@ def test_parts_cover_every_driver_and_service(tmp_path):
     ends = (*site.links.values(), *documents.sources.values(), *documents.destinations.values())
     drivers = {path.parent.name for path in (costs.ROOT / "drivers").glob("*/plugin.py")}
     assert drivers - {end.driver for end in ends} == set()
+    assert {"modbus", "dicom"} < simulators_of(simulated_part(site)).keys()  # raises if one is missing
     compiled = compile_site(site)
     missing = [kind.name for kind in service_kinds() if kind.section(compiled) is None]
     assert missing == ["cache"]  # measured separately, because a cluster member has no cache
