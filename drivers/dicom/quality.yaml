@@ -35,6 +35,8 @@ as a caller:
   sending large objects to an archive that reads slowly or stops reading: {status: done, proof: [tests/drivers/dicom/child/test_dicom_slow_archive.py]}
   storage commitment, reported on the same association or a new one: {status: done, proof: *peers}
   storage commitment hours later, while the next objects are sent: {status: done, proof: *peers}
+  commitment reports while the source is at its connection limit: {status: todo, why: "a report on a new association counts against `associations` and `per_caller`; if it is rejected, its objects wait for `commit_within`"}
+  full speed with many postponed objects: {status: todo, why: "hundreds of postponed objects slow the delivery of new ones"}
   C-MOVE and C-GET with C-CANCEL, triggered by orders, by requests or manually: {status: done, proof: *peers}
   performed procedure steps from modalities, forwarded to another system: {status: done, proof: *worklist}
   searches of archives and worklists, with `gateway probe dicom --find`: {status: done, proof: *peers}

@@ -17,7 +17,7 @@ from pynetdicom.association import Association
 from pynetdicom.dimse import DIMSEServiceProvider
 from pynetdicom.dimse_primitives import N_EVENT_REPORT
 
-POLL_S: Final = 0.1  # maximum wait before checking whether the association has ended
+WAIT_S: Final = 0.1  # maximum wait before checking whether the association has ended
 
 
 class _FilteredQueue(queue.Queue[Any]):
@@ -69,7 +69,7 @@ class MessageExchange(DIMSEServiceProvider):
         deadline_s = time.monotonic() + (self.dimse_timeout or float("inf"))
         while self.assoc.is_established and time.monotonic() < deadline_s:
             with contextlib.suppress(queue.Empty):
-                responses.get(timeout=POLL_S)
+                responses.get(timeout=WAIT_S)
                 return True
         if not responses.empty():
             return True

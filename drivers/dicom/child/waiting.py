@@ -26,9 +26,8 @@ from pynetdicom.transport import AddressInformation, AssociationSocket
 
 from drivers.dicom.child.connections import Connections
 from drivers.dicom.child.incoming_file import RECEIVING, IncomingFiles
-from drivers.dicom.child.messaging import MessageExchange
+from drivers.dicom.child.messaging import WAIT_S, MessageExchange
 
-WAIT_S: Final = 0.1  # maximum wait before checking whether the association has ended
 # Limit (DICOM): Size of one PDU from a peer.
 # Beyond: The association is aborted.
 PDU_BYTES_MAX: Final = 4 << 20  # far above the negotiated maximum
