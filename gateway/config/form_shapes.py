@@ -51,6 +51,7 @@ class Variant(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     kind: str = ""  # the `Collection` to which such entries belong, if several share a path
     rule_keys: tuple[str, ...] | None = None  # of an uplink: the keys that its publish rules may have
     rule_initial: Mapping[str, str] = {}  # of an uplink: replaces initial values of a new publish rule
+    url_schemes: tuple[str, ...] = ()  # of an uplink: the schemes that its `url` accepts
 
 
 class Shape(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

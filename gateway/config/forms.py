@@ -24,6 +24,7 @@ from gateway.config.virtual import VirtualDevice, VirtualTag
 from gateway.core.feature import Collection
 
 _T = TypeVar("_T")
+_FIRST_UPLINK: Final = "mqtt"
 _TEXT: Final = Shape(types=("string",))
 
 
@@ -52,8 +53,7 @@ class _Builder:
         devices = self._each("driver", drivers, self._device)
         scan = shapes.shape({"anyOf": [DURATION_SCHEMA, {"const": "continuous"}]}, {})
         uplinks = self._each("uplink", self._kinds.uplinks, self._uplink)
-        # a form starts with the first kind, which should not be one without settings
-        uplinks = tuple(sorted(uplinks, key=lambda variant: not shapes.groups[variant.group].fields))
+        uplinks = tuple(sorted(uplinks, key=self._uplink_rank))
         sections = {
             "links": Shape(values=Shape(variants=self._each("driver", drivers, self._links))),
             "devices": Shape(values=Shape(variants=(*devices, self._virtual_device()))),
@@ -75,6 +75,10 @@ class _Builder:
             collections=tuple(collection for collection in collections() if collection.path[0] in sections),
             errors=tuple(dict.fromkeys(self._errors)),
         )
+
+    def _uplink_rank(self, variant: Variant) -> tuple[bool, bool]:
+        """Return the sort key of a kind. The form starts with the first; those without settings come last."""
+        return variant.fixed["kind"] != _FIRST_UPLINK, not self._shapes.groups[variant.group].fields
 
     def _of(self, model: type[Model]) -> Shape:
         return Shape(variants=(self._shapes.variant(model),))
@@ -151,7 +155,12 @@ class _Builder:
         keys = model.model_construct().rule_keys("publish")
         rule_keys = None if keys is None else tuple(sorted(keys))
         yield self._shapes.variant(
-            model, name=kind, fixed={"kind": kind}, rule_keys=rule_keys, rule_initial=dict(model.initial_rule)
+            model,
+            name=kind,
+            fixed={"kind": kind},
+            rule_keys=rule_keys,
+            rule_initial=dict(model.initial_rule),
+            url_schemes=model.url_schemes,
         )
 
     def _section(self, section: DeclaredSection, model: type[Model]) -> Iterator[Shape]:

@@ -369,6 +369,9 @@ class Uplink(Model):
     initial_rule: ClassVar[tuple[tuple[str, str], ...]] = ()
     """(key, value) pairs that the console proposes for a new uplink's publish rule, instead of MQTT's."""
 
+    url_schemes: ClassVar[tuple[str, ...]] = ()
+    """All schemes that the key `url` accepts. The console selects the kind of a new uplink by them."""
+
     kind: str = Field(description="The kind of the uplink.")
 
     @property

@@ -18,7 +18,7 @@ from tests.system.listeners import PahoListener
 from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 # A screen is a page or a dialog in which the user enters or decides something. Following a link or opening a
 # dialog leads to the next screen, and is not one itself.
 COUNT_SCREENS = """

@@ -216,6 +216,24 @@ def test_the_proposed_rule_fits_the_kind_of_uplink(open_page, erik):
     assert (outcome, address in text) == ("failed", True), text
 
 
+def test_a_new_uplink_starts_as_mqtt_and_follows_the_scheme_of_its_url(open_page):
+    page = open_page("erik", "connections?add=uplink")
+    kind, url = control(page, "kind"), control(page, "url")
+    assert kind.input_value() == "mqtt"
+    for selected, scheme, expected in (
+        ("mqtt", "https", "http"),
+        ("http", "wss", "mqtt"),
+        ("influx", "http", "influx"),
+        ("sparkplug", "mqtts", "sparkplug"),
+        ("mqtt", "ftp", "mqtt"),
+        ("mqtt", "postgresql", "postgres"),
+    ):
+        fill(page, {"kind": selected, "url": ""})
+        page.keyboard.type(f"{scheme}://127.0.0.1")  # the field must keep the focus and the cursor
+        assert (kind.input_value(), url.input_value()) == (expected, f"{scheme}://127.0.0.1")
+    assert not control(page, "publish.topic").count()
+
+
 def test_a_password_becomes_a_secret_and_rules_follow_their_uplink(open_page, erik, console):
     page = open_page("erik", "connections?add=uplink")
     page.wait_for_selector(f"{FORM} form")

@@ -35,6 +35,7 @@ export class Part {
     this.error = element("p", { className: "notice bad", hidden: true });
     this.head = element("div", { className: "fields" }, this.nameField?.node, this.menu?.node);
     this.body = element("div");
+    if (this.menu) this.body.addEventListener("input", ({ target }) => target.name === `${prefix}url` && this.selectByUrl(target));
     this.node = element("div", {}, this.head, this.error, this.body);
     this.build(entry?.exists ? entry.value : hasName ? values : preset);
   }
@@ -66,6 +67,19 @@ export class Part {
       && (!choice.allowedKeys || choice.allowedKeys.includes(key))));
     const isTyped = ([key, value]) => value !== this.initial?.[key];
     this.build(Object.fromEntries(Object.entries(this.control.read() ?? {}).filter(isKept).filter(isTyped)));
+  }
+
+  /** Selects the first kind that accepts the scheme of the URL being typed, if the current kind is known to reject it. */
+  selectByUrl({ name, value, selectionStart, selectionEnd }) {
+    const scheme = /^\s*([a-z][a-z\d+.-]*):\/\//i.exec(value)?.[1].toLowerCase();
+    const accepts = (choice) => choice.url_schemes?.includes(scheme);
+    const match = this.choices.find(accepts);
+    if (!match || !this.choice.url_schemes || accepts(this.choice)) return;
+    this.menu.select.value = match.id;
+    this.menu.select.dispatchEvent(new Event("change"));
+    const input = this.body.querySelector(`[name="${name}"]`); // the fields were replaced
+    input.focus();
+    input.setSelectionRange(selectionStart, selectionEnd);
   }
 
   /** Replaces the choices of a part without a menu. */

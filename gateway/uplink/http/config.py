@@ -33,6 +33,7 @@ class PostingModel(WebClientKeys, BatchingModel):
     """An uplink that posts its batches to a URL."""
 
     initial_rule = (("topic", "{device}"),)
+    url_schemes = ("http", "https")
 
     compression: Literal["none", "gzip"] = Field("none", description="Compression of each request's body.")
 

@@ -9,6 +9,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 from pydantic import Field, model_validator
 
 from gateway.client.mqtt.keys import MqttVersion, connection_problems, password_warnings
+from gateway.client.mqtt.url import PORTS
 from gateway.client.mqtt.url import BrokerUrl as BrokerUrl  # noqa: PLC0414 - part of the models
 from gateway.config.form_hints import FormHints
 from gateway.config.loops import peer_name
@@ -55,6 +56,8 @@ class BrokerUplink(Uplink):
         labels={"url": "Broker URL"},
         examples={"url": "mqtt://10.0.0.2:1883"},
     )
+
+    url_schemes = tuple(PORTS)
 
     preset: PresetName | None = Field(
         None,

@@ -27,6 +27,8 @@ class PostgresUplink(BatchingModel):
         examples={"url": "postgresql://gateway@10.0.0.5/plant"},
     )
 
+    url_schemes = ("postgresql", "postgres")
+
     kind: Literal["postgres"] = Field(description="A PostgreSQL database, directly or through PgBouncer.")
     url: Annotated[DatabaseUrl, SecretInUrl()] = Field(
         description="postgresql://USER@HOST[:5432]/DATABASE, without a password. Append "
