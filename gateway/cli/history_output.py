@@ -12,7 +12,7 @@ import msgspec
 from rich.console import Console
 from rich.text import Text
 
-from gateway.core.formatting import duration
+from gateway.core.formatting import duration, exact
 from gateway.core.quality import REASON_NAMES, SPAN_START
 from gateway.pipeline.plan.spreadsheet import csv_cell
 from gateway.pipeline.views.history import GapRow, HistoryAnswer, Row, SpanRow, ValueRow
@@ -29,6 +29,7 @@ SPAN_START_NAME: Final = REASON_NAMES[SPAN_START]
 _NAME_WIDTH_MAX: Final = 28
 _SPAN_NAME_WIDTH_MAX: Final = 18
 _NUMBER_WIDTH: Final = 10
+_FRACTIONS_BELOW: Final = 2**52  # larger floats are integers
 
 
 def write_csv(pages: Iterator[HistoryAnswer], rows_max: int | None, out: TextIO) -> int:
@@ -171,7 +172,12 @@ def _width(title: str) -> int:
 
 
 def _format_number(number: float | None) -> str:
-    return "-" if number is None else f"{number:.5g}"
+    """Format a number. Only its fraction is rounded: to six significant digits, but at least two decimals."""
+    if number is None:
+        return "-"
+    if isinstance(number, int) or abs(number) >= _FRACTIONS_BELOW:
+        return exact(number)
+    return f"{number:.2f}".rstrip("0").rstrip(".") if abs(number) >= 1000 else f"{number:.6g}"
 
 
 def _format_value(value: PlainValue) -> str:
@@ -181,7 +187,7 @@ def _format_value(value: PlainValue) -> str:
         return "on" if value else "off"
     if isinstance(value, list | dict):
         return msgspec.json.encode(value).decode()
-    return f"{value:.6g}" if isinstance(value, float) else str(value)
+    return _format_number(value) if isinstance(value, float) else str(value)
 
 
 def _cells(row: Row) -> tuple[object, ...]:

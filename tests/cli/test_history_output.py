@@ -73,9 +73,18 @@ def test_spans_fit_80_columns_and_a_partial_share_is_not_rounded_to_100() -> Non
         pages([SPAN, msgspec.structs.replace(SPAN, good=0.0, mean=None, min=None, max=None)], every_s=60)
     )
     assert lines[0].split() == ["time", "tag", "mean", "min", "max", "count", "good"]
-    assert lines[2].split()[1:] == ["pump/speed", "3.3", "-1.5", "1.2346e+06", "3", "99.9%", "rpm"]
+    assert lines[2].split()[1:] == ["pump/speed", "3.3", "-1.5", "1234567", "3", "99.9%", "rpm"]
     assert lines[3].split()[2:] == ["-", "-", "-", "3", "0%", "rpm"]
     assert max(map(len, lines)) <= 80
+
+
+@pytest.mark.parametrize("number", [1234567, -1234567.25, 1000000, 2**53 + 1, 2**64 - 1, 1e300, 0.000125])
+def test_large_numbers_keep_their_digits_from_the_response_to_the_output(number: float) -> None:
+    span = msgspec.structs.replace(SPAN, min=number, max=number, more={"delta": number})
+    received = msgspec.json.decode(msgspec.json.encode(pages([span], every_s=60)), type=list[HistoryAnswer])
+    assert received[0].rows == [span]
+    assert table(received)[-1].split()[3:6] == [str(number)] * 3
+    assert table(pages([value(0, number)]))[-1].split()[2] == str(number)
 
 
 def test_jsonl_and_csv_contain_every_field(capsys: pytest.CaptureFixture[str]) -> None:

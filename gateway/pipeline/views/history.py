@@ -76,14 +76,14 @@ class SpanRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="
     unit: str = ""
     count: int  # number of good values in the span
     not_good: int  # number of other values in the span
-    min: float | None
-    max: float | None
+    min: int | float | None
+    max: int | float | None
     mean: float | None
     first: PlainValue
     last: PlainValue
     good: float  # fraction of the time with a good value, 0 to 1
     # results of the functions in `with`
-    more: dict[str, bool | float | None] | msgspec.UnsetType = msgspec.UNSET
+    more: dict[str, bool | int | float | None] | msgspec.UnsetType = msgspec.UNSET
     # quality of the aggregates, by the same rules as for a window
     quality: str | msgspec.UnsetType = msgspec.UNSET
 
