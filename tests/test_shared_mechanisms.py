@@ -33,6 +33,10 @@ MECHANISMS = {
         "gateway/disk/filesystem.py",  # the equivalent for code that tests run on a simulated disk
         LAUNCHER,
     ),
+    # portable builds of Python lack these three
+    r"os\.posix_spawn": ("gateway/aio/children.py",),
+    r"memfd_create": ("gateway/disk/memory_file.py",),
+    r"os\.RWF_": ("gateway/disk/filesystem.py",),
     r"signal\.SIGTERM\b.*\n.*add_signal_handler": ("gateway/aio/process.py",),
     r"[}*]\.jsonl\"": ("gateway/disk/audit/series.py", "gateway/disk/audit/reading.py"),
 }

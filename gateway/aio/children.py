@@ -6,8 +6,10 @@ Blocking code passes `python_command(…)` to `subprocess.run`, which kills the 
 from __future__ import annotations
 
 import contextlib
+import os
+import signal
 import sys
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from subprocess import DEVNULL, PIPE, CompletedProcess
 from typing import TYPE_CHECKING, Any, Final
 
@@ -25,6 +27,20 @@ def python_command(*arguments: str, niceness: int = 0) -> list[str]:
     """
     nice = ["nice", "-n", str(niceness)] if niceness else []
     return [*nice, sys.executable, "-I" if sys.flags.isolated else "-P", *arguments]
+
+
+def spawn_detached(command: Sequence[str], environment: Mapping[str, str]) -> int:
+    """Start a child that Ctrl-C in the terminal does not reach, and return its process ID.
+
+    The caller reaps it. Raises `OSError`.
+    """
+    try:
+        return os.posix_spawn(command[0], list(command), environment, setsid=True)
+    except NotImplementedError:  # Python was built for a C library older than glibc 2.26
+        # a background process group may always write to the terminal if it blocks SIGTTOU
+        return os.posix_spawn(
+            command[0], list(command), environment, setpgroup=0, setsigmask=[signal.SIGTTOU]
+        )
 
 
 @contextlib.asynccontextmanager

@@ -119,6 +119,11 @@ class _RealFile:
         self._end += len(data)
 
     def append_durably(self, data: bytes) -> None:
+        if not hasattr(os, "RWF_DSYNC"):  # Python was built for a C library older than glibc 2.26
+            self.pwrite(data, self._end)
+            self.fdatasync()
+            self._end += len(data)
+            return
         done = 0
         while done < len(data):  # RWF_DSYNC: as if opened with O_DSYNC, for this write (pwritev2(2))
             done += os.pwritev(self._descriptor, (memoryview(data)[done:],), self._end + done, os.RWF_DSYNC)

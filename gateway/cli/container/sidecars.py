@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.children import python_command
+from gateway.aio.children import python_command, spawn_detached
 from gateway.cli.container.volume import Volume
 from gateway.config.features import features
 from gateway.core.backoff import BasicBackoff
@@ -67,7 +67,7 @@ class Sidecar:
         environment = dict(os.environ)
         environment.pop("STATE_DIRECTORY", None)
         try:
-            self.pid = spawn(self.command, environment)
+            self.pid = spawn_detached(self.command, environment)
         except OSError as error:
             self.on_exit(now_s, failure=str(error))
         else:
@@ -92,9 +92,3 @@ def feature_sidecars(volume: Volume) -> list[Sidecar]:
 def gateway_command(*arguments: str) -> list[str]:
     """Return the command line that runs `gateway` with these arguments."""
     return python_command("-m", "gateway.cli.main", *arguments)
-
-
-def spawn(command: Sequence[str], environment: Mapping[str, str]) -> int:
-    """Start a process and return its ID. Raises `OSError`."""
-    # in its own session, so that Ctrl-C in `docker run -it` reaches only the supervisor
-    return os.posix_spawn(command[0], list(command), environment, setsid=True)

@@ -20,9 +20,10 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from gateway.aio.children import spawn_detached
 from gateway.aio.control_socket import socket_address
 from gateway.cli.container.liveness import WATCHDOG_S, Liveness
-from gateway.cli.container.sidecars import Sidecar, feature_sidecars, gateway_command, spawn
+from gateway.cli.container.sidecars import Sidecar, feature_sidecars, gateway_command
 from gateway.cli.container.volume import Volume
 
 _log = logging.getLogger("gateway.container")
@@ -85,7 +86,7 @@ class Supervisor:
 
     def _start_gateway(self) -> None:
         self._liveness, self._aborted_s, self._exit_code = Liveness(), None, 0
-        self._pid = spawn(self._command, self._environment)
+        self._pid = spawn_detached(self._command, self._environment)
 
     @contextlib.contextmanager
     def _health_socket(self) -> Iterator[socket.socket]:
@@ -118,7 +119,9 @@ class Supervisor:
         try:
             if self._volume.reopen_console(self._listen):
                 self._is_reload_requested = True
-                spawn(gateway_command("console", "code", "--state", str(self._volume.state)), os.environ)
+                spawn_detached(
+                    gateway_command("console", "code", "--state", str(self._volume.state)), os.environ
+                )
         except OSError as error:
             _log.error("cannot reopen the console", extra={"reason": str(self._volume.error(error))})
 

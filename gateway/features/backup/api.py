@@ -26,6 +26,7 @@ from gateway.core.clock import Clock
 from gateway.core.role import Role
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.memory_file import create_memory_file
 from gateway.disk.state_directory import RESTORE_REQUEST
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.translate.payload import rfc3339
@@ -301,7 +302,7 @@ def secret_file(text: str) -> int:
     """Return the descriptor of an anonymous in-memory file with `text`, for a child or successor process to
     read.
     """
-    descriptor = os.memfd_create("secret", 0)  # no close-on-exec, so that it can be inherited
+    descriptor = create_memory_file("secret", is_inheritable=True)
     os.write(descriptor, text.encode() + b"\n")
     os.lseek(descriptor, 0, os.SEEK_SET)
     return descriptor

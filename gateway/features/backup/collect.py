@@ -28,6 +28,7 @@ from gateway.config.kinds import Kinds
 from gateway.config.left_out_secrets import leave_out as leave_out_inline
 from gateway.config.maps import FLEET_DIRECTORY, SITE_MAPS_DIRECTORY
 from gateway.core.errors import StorageError
+from gateway.disk.memory_file import create_memory_file
 from gateway.disk.root_reads import DENIED, RootReads
 from gateway.disk.secret_files import declared_secrets, secret_file
 from gateway.disk.state_directory import (
@@ -277,7 +278,7 @@ def _redact(into: Collected, kinds: Kinds) -> None:
 
 def _with_content(file: OpenFile, data: bytes) -> OpenFile:
     """Return a copy of `file` that is backed by `data` in memory. Closes the original descriptor."""
-    with open(os.memfd_create("backup"), "wb") as memory:
+    with open(create_memory_file("backup"), "wb") as memory:
         memory.write(data)
         descriptor = os.dup(memory.fileno())
     os.close(file.descriptor)

@@ -12,6 +12,7 @@ from typing import Final
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.inventory import Inventory
 from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
+from gateway.disk.memory_file import create_memory_file
 from gateway.disk.secret_files import secret_file
 from gateway.disk.state_directory import (
     CONFIGURATION,
@@ -204,7 +205,7 @@ def _certifies(path: Path, keys: list[Path]) -> bool:
         data = ssl.DER_cert_to_PEM_cert(data).encode()
     if b"-----BEGIN CERTIFICATE-----" not in data:
         return False
-    with open(os.memfd_create("certificate"), "wb", buffering=0) as file:
+    with open(create_memory_file("certificate"), "wb", buffering=0) as file:
         file.write(data)
         return any(_is_pair(f"/proc/self/fd/{file.fileno()}", key) for key in keys)
 

@@ -20,6 +20,7 @@ from gateway.api.management.job import EndedJob, Job
 from gateway.api.management.jobs import Jobs
 from gateway.api.request import ApiError
 from gateway.core.role import Role
+from gateway.disk.memory_file import create_memory_file
 
 
 def open_files() -> int:
@@ -37,7 +38,7 @@ def run_job(folder: Path, argument: str, *, is_stopped: bool = False) -> tuple[J
 
         jobs = Jobs(folder / "jobs", clock=SystemClock(), worker=Worker("test"), launch=launch)
         before = open_files()
-        job = jobs.start("scan", "erik", [argument], files=[os.memfd_create("secret")])
+        job = jobs.start("scan", "erik", [argument], files=[create_memory_file("secret")])
         if is_stopped:
             caller = SimpleNamespace(role=Role.ADMINISTRATOR)
             await jobs._cancel(SimpleNamespace(variables={"id": job.id}, caller=caller))  # type: ignore[arg-type]  # a partial fake

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import ssl
 from collections.abc import Mapping
 from typing import Any, Final
@@ -19,6 +18,7 @@ from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.core.errors import GatewayError
+from gateway.disk.memory_file import create_memory_file
 
 TIMEOUT_S: Final = 15.0  # NATS takes up to 10 s to elect a new leader
 ATTEMPT_TIMEOUT_S: Final = 3.0  # per attempt; then the request is retried
@@ -216,7 +216,9 @@ def build_tls_context(settings: NatsSettings) -> ssl.SSLContext | None:
         return None
     context = verifying_context(pem=settings.ca)
     if settings.certificate:
-        with open(os.memfd_create("certificate"), "w+b") as file:  # `ssl` loads certificates only from files
+        with open(
+            create_memory_file("certificate"), "w+b"
+        ) as file:  # `ssl` loads certificates only from files
             file.write(settings.certificate_key + b"\n" + settings.certificate)
             file.flush()
             context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password=lambda: b"")
