@@ -78,12 +78,12 @@ def check_needs(needs: Needs, release: str) -> None:
         raise UpdateRejectedError(f"the update needs release {needs.release_max} or older, found {release}")
 
 
-def _parse_version(version: str) -> tuple[int, ...]:
-    """Return the leading numbers of a version without trailing zeros: 1.4.0+site2 gives (1, 4)."""
-    match = re.match(r"[vV]?(\d+(?:\.\d+)*)", version)
+def _parse_version(version: str) -> tuple[tuple[int, ...], int, int]:
+    """Return a version's sort key: 1.4.0.dev0 < 1.4.0rc1 < 1.4. A suffix such as +site2 is ignored."""
+    match = re.match(r"[vV]?(\d+(?:\.\d+)*)(?:[.~]*(dev|a|b|rc)(\d+))?", version)
     if match is None:
         raise UpdateRejectedError(f"found the release {version!r}, expected a version such as 1.4.0")
     numbers = [int(part) for part in match[1].split(".")]
     while numbers and not numbers[-1]:
         numbers.pop()
-    return tuple(numbers)
+    return tuple(numbers), ("dev", "a", "b", "rc", None).index(match[2]), int(match[3] or 0)
