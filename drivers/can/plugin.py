@@ -22,6 +22,7 @@ class CanPlugin(DriverPlugin):
     """The entry point of the CAN driver. See `gateway.core.plugin`."""
 
     contract = 1
+    command_summary = "Monitor, record and replay CAN traffic."
 
     def models(self) -> DriverModels:
         from drivers.can.models import MODELS

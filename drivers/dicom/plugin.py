@@ -21,6 +21,7 @@ class DicomPlugin(DriverPlugin):
     """The DICOM driver plug-in. See `gateway.core.plugin`."""
 
     contract = 1
+    command_summary = "Fetch studies and show DICOM conformance."
     secret_files = (("dicom/pseudonyms.key*", "is a secret key"),)
     document_types = ("dicom",)
 

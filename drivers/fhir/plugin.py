@@ -26,6 +26,7 @@ class FhirPlugin(DriverPlugin):
     """The FHIR driver's plug-in. See `gateway.core.plugin`."""
 
     contract = 1
+    command_summary = "Show FHIR rejections and the audit log."
     document_types = ("fhir",)
 
     def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is only one kind

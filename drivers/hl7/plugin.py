@@ -21,6 +21,7 @@ class Hl7Plugin(DriverPlugin):
     """The HL7 driver's plug-in. See `gateway.core.plugin`."""
 
     contract = 1
+    command_summary = "Check HL7 messages for missing segments."
     document_types = ("hl7v2",)
 
     def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is only one kind

@@ -22,6 +22,7 @@ class OpcUaPlugin(DriverPlugin):
     """The OPC UA driver plug-in. See `gateway.core.plugin` for the contract."""
 
     contract = 1
+    command_summary = "Manage OPC UA server and client certificates."
     secret_files = (("opcua/*/key.pem", "holds a private key"),)
 
     def models(self) -> DriverModels:

@@ -19,37 +19,55 @@ if TYPE_CHECKING:
 # The references are relative to this package. Each names a command, or a function that builds one from the
 # installed drivers or features.
 BUILTIN_COMMANDS: Final = {
-    "check": CliCommand("check:check", "set up"),
-    "import": CliCommand("importing:import_command", "set up"),
-    "init": CliCommand("init:init", "set up"),
-    "maps": CliCommand("maps:maps_", "set up"),
-    "plan": CliCommand("plan:plan", "set up"),
-    "points": CliCommand("points:points", "set up"),
-    "schema": CliCommand("schema:schema", "set up"),
-    "test-maps": CliCommand("map_cases:test_maps", "set up"),
-    "user": CliCommand("user:user", "set up"),
-    "console": CliCommand("console:console", "run"),
-    "container": CliCommand("container.command:container", "run"),
-    "run": CliCommand("run:run", "run"),
-    "service": CliCommand("service:service", "run"),
-    "history": CliCommand("history:history", "inspect"),
-    "journal": CliCommand("journal:journal", "inspect"),
-    "read": CliCommand("tags:read", "inspect"),
-    "status": CliCommand("status:status", "inspect"),
-    "support": CliCommand("support:support", "inspect"),
-    "uplinks": CliCommand("uplinks:uplinks", "inspect"),
-    "watch": CliCommand("watch:watch_command", "inspect"),
-    "block": CliCommand("operators:block", "operate"),
-    "inhibit": CliCommand("operators:inhibit", "operate"),
-    "release": CliCommand("operators:release", "operate"),
-    "substitute": CliCommand("operators:substitute", "operate"),
-    "write": CliCommand("tags:write", "operate"),
-    "frames": CliCommand("frames:frames", "commission"),
-    "probe": CliCommand("driver_commands:probe", "commission"),
-    "scan": CliCommand("driver_commands:scan", "commission"),
-    "simulate": CliCommand("driver_commands:simulate", "commission"),
-    "validate": CliCommand("validate:validate_command", "hospital"),
+    "check": CliCommand("check:check", "set up", "Check a configuration for errors."),
+    "import": CliCommand(
+        "importing:import_command", "set up", "Import register lists and foreign configurations."
+    ),
+    "init": CliCommand("init:init", "set up", "Write a starter configuration and print the setup address."),
+    "maps": CliCommand("maps:maps_", "set up", "List the device maps available to `use:`."),
+    "plan": CliCommand("plan:plan", "set up", "Estimate link, network and disk load."),
+    "points": CliCommand("points:points", "set up", "Export the signal list of a configuration."),
+    "schema": CliCommand("schema:schema", "set up", "Write the configuration's JSON Schema for editors."),
+    "test-maps": CliCommand(
+        "map_cases:test_maps", "set up", "Run the test cases of maps and configurations."
+    ),
+    "user": CliCommand("user:user", "set up", "Manage the users of the console and of servers."),
+    "console": CliCommand("console:console", "run", "Serve the web console of a gateway."),
+    "container": CliCommand(
+        "container.command:container", "run", "Run as a container, and check that it is alive."
+    ),
+    "reload": CliCommand("reload:reload", "run", "Apply the edited configuration to the running gateway."),
+    "run": CliCommand("run:run", "run", "Run the gateway."),
+    "service": CliCommand("service:service", "run", "Manage the gateway's systemd service."),
+    "history": CliCommand("history:history", "inspect", "Show past values or aggregates."),
+    "journal": CliCommand("journal:journal", "inspect", "Inspect a journal."),
+    "read": CliCommand("tags:read", "inspect", "Show the current values of tags."),
+    "status": CliCommand("status:status", "inspect", "Show the health of every component."),
+    "support": CliCommand("support:support", "inspect", "Create a support bundle without secrets."),
+    "uplinks": CliCommand("uplinks:uplinks", "inspect", "Show uplink throughput and rejected messages."),
+    "watch": CliCommand("watch:watch_command", "inspect", "Show a live table of links, tags and uplinks."),
+    "block": CliCommand("operators:block", "operate", "Take a tag out of service: no value, no commands."),
+    "inhibit": CliCommand("operators:inhibit", "operate", "Reject commands to a tag."),
+    "release": CliCommand("operators:release", "operate", "List or release manual overrides."),
+    "substitute": CliCommand("operators:substitute", "operate", "Override the value of a tag manually."),
+    "write": CliCommand("tags:write", "operate", "Write a value to a tag."),
+    "frames": CliCommand("frames:frames", "commission", "Print the traffic of a link."),
+    "probe": CliCommand(
+        "driver_commands:probe",
+        "commission",
+        "Read or write one address by hand, over a connection of its own.",
+    ),
+    "scan": CliCommand("driver_commands:scan", "commission", "Find devices and their addresses (read-only)."),
+    "simulate": CliCommand(
+        "driver_commands:simulate", "commission", "Simulate devices for evaluation and tests."
+    ),
+    "validate": CliCommand("validate:validate_command", "hospital", "Validate protocol files or messages."),
 }
+_FIRST_STEPS: Final = (
+    ("gateway demo", "Try it with a simulated plant."),
+    ("gateway init site", "Create a configuration in the directory site."),
+    ("gateway run site --console", "Run it, and add devices in the browser."),
+)
 _NOT_AVAILABLE: Final = "not available"
 
 
@@ -171,24 +189,25 @@ class CommandTable(MutableMapping[str, click.Command]):
         return sum(1 for _ in self)
 
 
-def _heading(name: str) -> Heading:
-    from gateway.pipeline.plan.plugins import driver_names, driver_plugin
+def _declared_help(name: str, owners: Mapping[str, InstalledFeature]) -> tuple[Heading, str]:
+    """Return a command's heading and its declared summary, if any, without importing the command."""
+    from gateway.pipeline.plan.plugins import driver_plugin, has_part
 
-    if name in BUILTIN_COMMANDS:
-        return BUILTIN_COMMANDS[name].heading
-    if feature := feature_commands().owners.get(name):
-        return feature.declared.commands[name].heading
-    is_for_documents = name in driver_names() and driver_plugin(name).document_types
-    return "hospital" if is_for_documents else "commission"
+    if declared := owners[name].declared.commands[name] if name in owners else BUILTIN_COMMANDS.get(name):
+        return declared.heading, declared.summary
+    if not has_part(name, "command"):
+        return "commission", ""
+    plugin = driver_plugin(name)
+    return "hospital" if plugin.document_types else "commission", plugin.command_summary
 
 
 def _subcommand_errors(table: Mapping[str, click.Command]) -> Iterator[tuple[str, str]]:
-    """Yield the name and the reason for each `GROUP COMMAND` of a feature that is not available
-    in its group.
-    """
+    """Yield the name and the reason for each unavailable `GROUP COMMAND` of a third-party feature."""
+    from gateway.config.features import SHIPPED_NAMES
+
     for name, feature in feature_commands().owners.items():
         parent, _, subcommand = name.rpartition(" ")
-        if not parent:
+        if not parent or feature.name in SHIPPED_NAMES:
             continue
         group, command = table.get(parent), _load_feature_command(name)
         if isinstance(command, UnavailableCommand):
@@ -215,17 +234,35 @@ class GatewayGroup(click.Group):
         names = [CompletionItem(name) for name in self.list_commands(ctx) if name.startswith(incomplete)]
         return [*names, *click.Command.shell_complete(self, ctx, incomplete)]
 
+    def format_help_text(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the description and the first steps."""
+        super().format_help_text(ctx, formatter)
+        with formatter.section("Start here"):
+            formatter.write_dl(_FIRST_STEPS)
+
+    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write where to read more. The path is not wrapped, so that it can be copied."""
+        from gateway.cli.installation import manual_index
+
+        formatter.write(f"\nOptions of a command: {ctx.command_path} COMMAND --help\n")
+        formatter.write(f"Manual: {manual_index() or 'not installed; see README.md in the source'}\n")
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write a section for each heading, and one for the commands that cannot be used."""
         sections: dict[str, list[tuple[str, str]]] = {heading: [] for heading in get_args(Heading)}
-        errors = [*feature_commands().faults, *_subcommand_errors(self.commands)]
+        declared = feature_commands()
+        errors = [*declared.faults, *_subcommand_errors(self.commands)]
         for name in self.list_commands(ctx):
+            heading, summary = _declared_help(name, declared.owners)
+            if summary:
+                sections[heading].append((name, summary))
+                continue
             command = self.commands[name]
             if isinstance(command, UnavailableCommand):
                 errors.append((name, str(command.fault)))
             elif not command.hidden:
                 summary = command.get_short_help_str(limit=len(command.help or ""))
-                sections.setdefault(_heading(name), []).append((name, summary))
+                sections[heading].append((name, summary))
         sections[_NOT_AVAILABLE] = sorted(errors)
         width = max(len(name) for rows in sections.values() for name, _ in rows)
         for heading, rows in sections.items():

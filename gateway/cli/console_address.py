@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -12,10 +13,12 @@ import msgspec
 from gateway.api.hosts import is_loopback
 from gateway.api.users.setup_code import VALID_MINUTES, SetupCode
 from gateway.api.users.store import UserStore, is_administrator
+from gateway.cli.installation import program_words
 from gateway.config.permissions import is_container
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import is_installed
 from gateway.terminal.access_audit import audited
+from gateway.terminal.locate import machine_state_dir
 
 if TYPE_CHECKING:
     from gateway.config.console import ConsoleSection
@@ -87,26 +90,35 @@ def setup_address(url: str, code: str) -> str:
     return f"{url}/login#code={code}"
 
 
-def invitation(state: Path, url: str, *, keeps_earlier: bool = False) -> list[str]:
+def invitation(state: Path, url: str, *, keeps_earlier: bool = False, program: str = "") -> list[str]:
     """Return the lines that tell the user where to open the console. Raises `GatewayError`.
 
     If the gateway has no administrator, this generates a setup code and includes it in the address.
+    A child process passes the `program_words` of its parent as `program`.
     """
     url, hints = _for_container(url) if is_container() else (url, _access_hints(url))
     if administrators(state):
         return ["The console is at", "", f"    {url}", "", *hints]
     address = setup_address(url, new_setup_code(state, keeps_earlier=keeps_earlier))
-    command = "sudo gateway" if is_installed(state) else "gateway"
-    if is_container():
-        command = "docker exec CONTAINER gateway"
     return [
         "Open this address to create the first administrator:",
         "",
         f"    {address}",
         "",
-        f"It works once, within {VALID_MINUTES} minutes. For a new one: {command} console code",
+        f"It works once, within {VALID_MINUTES} minutes. For a new one: {_code_command(state, program)}",
         *hints,
     ]
+
+
+def _code_command(state: Path, program: str) -> str:
+    """Return the shell command that prints a new setup code for the gateway in `state`."""
+    if is_container():
+        return "docker exec CONTAINER gateway console code"
+    if is_installed(state):
+        return "sudo gateway console code"
+    is_default = state.resolve() == machine_state_dir().resolve()
+    option = "" if is_default else f" --state {shlex.quote(str(state))}"
+    return f"{program or program_words()} console code{option}"
 
 
 def published_url(url: str) -> str:

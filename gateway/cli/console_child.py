@@ -15,7 +15,8 @@ import time
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.children import python_command
+from gateway.aio.children import python_command, spawn_detached
+from gateway.cli.installation import program_words
 from gateway.core.backoff import BasicBackoff
 
 _log = logging.getLogger("gateway")
@@ -86,6 +87,8 @@ class ConsoleChild:
         return f"signal {-code}" if code < 0 else f"exit status {code}"
 
     def _spawn(self) -> int:
-        command = python_command("-m", "gateway.cli.console_child_main", str(self._state), str(os.getpid()))
-        # in its own session, Ctrl-C reaches only the gateway, which stops the console last
-        return os.posix_spawn(command[0], command, os.environ, setsid=True)
+        command = python_command(
+            "-m", "gateway.cli.console_child_main", str(self._state), str(os.getpid()), program_words()
+        )
+        # Ctrl-C reaches only the gateway, which stops the console last
+        return spawn_detached(command, os.environ)

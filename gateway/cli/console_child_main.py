@@ -1,4 +1,4 @@
-"""The console process that `gateway run --console` starts, with the arguments STATE and PARENT_PID.
+"""The console process that `gateway run --console` starts, with the arguments STATE PARENT_PID [PROGRAM].
 
 It prints its address, and ends when the gateway's process does.
 """
@@ -25,13 +25,13 @@ _log = logging.getLogger("gateway.console")
 PARENT_CHECK_S: Final = 1.0
 
 
-async def serve(state: Path, parent_pid: int) -> int:
+async def serve(state: Path, parent_pid: int, program: str = "") -> int:
     """Serve the console of the gateway in `state`, and return the exit code."""
 
     def print_address(url: str) -> None:
         try:
             # the address that `gateway init` has just printed must keep working
-            lines = invitation(state, url, keeps_earlier=True)
+            lines = invitation(state, url, keeps_earlier=True, program=program)
         except GatewayError as error:
             _log.error("cannot create a setup code", extra={"reason": str(error)})
         else:
@@ -58,4 +58,4 @@ async def _stop_without_parent(parent_pid: int) -> None:
 
 if __name__ == "__main__":
     logging.getLogger("uvicorn").setLevel("WARNING")
-    run_process(lambda: serve(Path(sys.argv[1]), int(sys.argv[2])))
+    run_process(lambda: serve(Path(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]))

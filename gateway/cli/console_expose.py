@@ -15,7 +15,7 @@ import msgspec
 
 from gateway.api.reload import RELOAD_PATH, ReloadResult
 from gateway.cli.console_address import configured_url, read_status
-from gateway.cli.service import RELOAD_TIMEOUT_S
+from gateway.cli.reload import RELOAD_TIMEOUT_S
 from gateway.config.editing.document import EditError
 from gateway.config.editing.operations import Operation, apply_operations
 from gateway.config.editing.workspace import Workspace

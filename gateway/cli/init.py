@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 import shlex
-import sys
 from pathlib import Path
 
 import click
 
+from gateway.cli.installation import program_words
 from gateway.config.permissions import describe_os_error
 from gateway.config.starter import MAIN_FILE, starter
 from gateway.core.errors import GatewayError
@@ -49,7 +49,7 @@ def init(directory: Path, listen: str | None, state: Path | None) -> None:
         raise _write_error(state_dir, error) from error
     lines = invitation(state_dir, configured_url(console))
 
-    program = "sudo gateway" if is_installed(state_dir) else _program()
+    program = "sudo gateway" if is_installed(state_dir) else program_words()
     state_words = "" if state is None or is_installed(state) else f" --state {shlex.quote(str(state))}"
     config_word = shlex.quote(str(directory))
     if connection_error(state_dir):
@@ -87,17 +87,3 @@ def _create(file: Path, data: bytes) -> bool:
 
 def _write_error(path: Path, error: OSError) -> GatewayError:
     return GatewayError(f"cannot create {path}: {describe_os_error(error, 'write')}")
-
-
-def _program() -> str:
-    """Return the shell words that start this installation's `gateway`, which need not be on the PATH."""
-    import shutil
-
-    from gateway.aio.children import python_command
-
-    started = Path(sys.argv[0])
-    if started.name != "gateway":
-        return shlex.join(python_command("-m", "gateway.cli.main"))
-    on_path = shutil.which("gateway")
-    is_packaged = started.parent.name == "libexec"  # started by a launcher, which is on the PATH
-    return "gateway" if on_path and (is_packaged or started.samefile(on_path)) else shlex.quote(str(started))

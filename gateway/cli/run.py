@@ -22,6 +22,7 @@ from gateway.terminal.parameters import config_argument
 
 if TYPE_CHECKING:
     from gateway.cli.console_child import ConsoleChild
+    from gateway.config.site import Site
 
 
 @click.command(short_help="Run the gateway.")
@@ -56,6 +57,7 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     from gateway.aio.clock import SystemClock
     from gateway.aio.logs import set_up_logs
     from gateway.aio.loop import run as run_loop
+    from gateway.cli.site_state import announce_state, record_state
     from gateway.config.load import load
     from gateway.pipeline.plan.kinds import kinds
     from gateway.pipeline.plan.plugins import missing_drivers
@@ -81,18 +83,25 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
 
     gateway: Gateway | None = None
 
+    def load_site() -> Site:
+        site = load(config, kinds(state=state_dir))
+        announce_state(config, state_dir, is_default=state is None)
+        return site
+
     async def main() -> int:
         nonlocal gateway
         long_lived = LongLived()
 
         def on_loaded() -> None:
             long_lived.freeze()
+            if gateway is not None and not gateway.is_started:
+                record_state(config, state_dir)
             if console is not None:
                 console.start()
 
         gateway = Gateway(config, state=state_dir, clock=SystemClock(), loaded=on_loaded, startup=startup)
         # keep no reference to the site: a reload replaces it
-        return await gateway.run(load(config, kinds(state=state_dir)))
+        return await gateway.run(load_site())
 
     def fall_back(reason: str) -> None:
         """Restart with the previous configuration if the gateway failed to start with one that is pending

@@ -6,12 +6,12 @@ import contextlib
 import os
 import signal
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import click
-import msgspec
 
 from gateway.aio.http.blocking import REQUEST_ERRORS
+from gateway.cli.reload import RELOAD_TIMEOUT_S, require_applied
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.terminal.json_output import emit, json_option
 from gateway.terminal.text import echo
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from gateway.cli.service_install import HostSystem
 
 _DRY_RUN_HELP: str = "Show what would be done without changing anything."
-RELOAD_TIMEOUT_S: Final = 280.0  # less than TimeoutStartSec, after which systemd would kill this command
 
 
 @click.group()
@@ -139,7 +138,7 @@ def reload_gateway(state: Path, pid: int) -> None:
     A gateway of an earlier release, or one without a control socket, gets SIGHUP and reports no result.
     """
     from gateway.aio.control_socket import SOCKET
-    from gateway.api.reload import RELOAD_PATH, ReloadResult
+    from gateway.api.reload import RELOAD_PATH
     from gateway.terminal.http_client import SocketConnection
 
     with contextlib.closing(SocketConnection(state / SOCKET, timeout_s=RELOAD_TIMEOUT_S)) as connection:
@@ -155,8 +154,7 @@ def reload_gateway(state: Path, pid: int) -> None:
         return _send_sighup(pid, "the running release does not report it")
     if response.status != 200:
         raise GatewayError(f"the reload failed: {response.body.decode(errors='replace')}")
-    if errors := msgspec.json.decode(response.body, type=ReloadResult).errors:
-        raise ConfigError("\n".join((*errors, "configuration rejected; the previous one is still running")))
+    require_applied(response.body)
     return None
 
 

@@ -31,9 +31,15 @@ FEATURE: Final = Feature(
     ),
     pages=("pages:PAGES",),
     commands={
-        "app": CliCommand("cli.applications:app", "several gateways"),
-        "cluster": CliCommand("cli.group:cluster", "several gateways"),
-        "storage": CliCommand("cli.storage:storage", "several gateways"),
+        "app": CliCommand(
+            "cli.applications:app", "several gateways", "Manage the programs that use the site's store."
+        ),
+        "cluster": CliCommand(
+            "cli.group:cluster", "several gateways", "Manage a site's cluster and its shared store."
+        ),
+        "storage": CliCommand(
+            "cli.storage:storage", "several gateways", "Serve the site's store to programs."
+        ),
     },
     command_hooks="cli.hooks:Hooks",
     processes=(Process(name="storage", arguments=("storage", "--state", "{state}"), triggers=("store",)),),

@@ -1,10 +1,10 @@
 # The configuration of this gateway. Change it in the web console, whose forms keep your comments, or in an editor.
-# With the Debian package (without it, use this directory and send SIGHUP to reload):
-#   sudo gateway check /etc/edge-gateway     reports all errors, with file, line and column
-#   sudo gateway plan /etc/edge-gateway      shows the load on each link and on the disk
-#   sudo systemctl reload edge-gateway       applies changes; links that did not change keep running
-#   gateway watch                            shows a live table
-# All keys: /usr/share/doc/edge-gateway/docs/configuration.md
+# DIR is the directory of this file. With the Debian package, run these commands with sudo:
+#   gateway check DIR     reports all errors, with file, line and column
+#   gateway plan DIR      shows the load on each link and on the disk
+#   gateway reload        applies changes; links that did not change keep running
+#   gateway watch         shows a live table
+#   gateway --help        shows where the manual is; its docs/configuration.md lists all keys
 version: 1
 
 gateway:

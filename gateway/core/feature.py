@@ -44,10 +44,11 @@ Heading: TypeAlias = Literal[
 
 
 class CliCommand(msgspec.Struct, frozen=True):
-    """A command of `gateway`. `gateway --help` imports its module: keep slow imports inside functions."""
+    """A command of `gateway`. Without `summary`, `gateway --help` has to import its module."""
 
     reference: str  # a `click.Command`
     heading: Heading = "operate"  # not used for a subcommand
+    summary: str = ""  # the command's line in `gateway --help`
 
 
 class Section(msgspec.Struct, frozen=True):

@@ -133,6 +133,7 @@ class DriverPlugin:
     # Files with secrets that it keeps in the state directory: a pattern such as "name/*/key.pem", and what
     # they hold. Backups leave them out by default.
     secret_files: tuple[tuple[str, str], ...] = ()
+    command_summary: str = ""  # the line of `command` in `gateway --help`, which otherwise has to import it
 
     def models(self) -> DriverModels | None:
         """Return the configuration models of links, devices and tags."""

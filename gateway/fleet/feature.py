@@ -31,7 +31,9 @@ FEATURE: Final = Feature(
         lacking="files:lacking",
         reset="files:reset",
     ),
-    commands={"fleet": CliCommand("cli.group:fleet", "several gateways")},
+    commands={
+        "fleet": CliCommand("cli.group:fleet", "several gateways", "Deploy signed updates to many gateways.")
+    },
     command_hooks="cli.hooks:Hooks",
     processes=(
         Process(

@@ -88,10 +88,11 @@ class Lifecycle(FleetMember):
 
     def sample_configuration_is_accurate(self) -> str:
         text = (self.machine.root / "etc/edge-gateway/gateway.yaml").read_text()
-        pages = re.findall(r"(/usr/share/doc/\S+)", text)
+        pages = re.findall(r"Manual: (/usr/share/doc/\S+)", self.machine.run("gateway", "--help"))
+        assert pages, "the help names no manual"
         for page in pages:
             assert (self.machine.root / page.lstrip("/")).is_file(), page
-        commands = re.findall(r"(?m)^#   sudo (gateway .+?)  ", text)
+        commands = re.findall(r"(?m)^#   (gateway (?!watch).+?)  ", text.replace("DIR", "/etc/edge-gateway"))
         for command in commands:
             self.machine.run(*command.split())
         return f"{len(commands)} commands and {len(pages)} page that its configuration names"

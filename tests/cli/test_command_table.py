@@ -53,14 +53,14 @@ def help_sections():
     """Return the text under each heading of `gateway --help`, as one line."""
     result = invoke("--help")
     assert result.exit_code == 0, result.output
-    parts = re.split(r"^(\w[\w ]*):\n", result.output, flags=re.MULTILINE)
+    parts = re.split(r"^(\w[\w ]*):\n", result.output.rpartition("\n\n")[0], flags=re.MULTILINE)
     return {heading: " ".join(text.split()) for heading, text in zip(parts[1::2], parts[2::2], strict=True)}
 
 
 def test_help_lists_every_command_under_a_heading_with_its_full_summary():
     sections = help_sections()
     headings = ["Set up", "Run", "Inspect", "Operate", "Commission", "Hospital", "Several gateways"]
-    assert list(sections) == ["Options", *headings]
+    assert list(sections) == ["Start here", "Options", *headings]
     assert not any("..." in text for text in sections.values())
     assert set(re.findall(r"^  (\w[\w-]*)  ", invoke("--help").output, re.MULTILINE)) == set(cli.commands)
     assert "dicom Fetch studies" in sections["Hospital"]
@@ -144,8 +144,27 @@ def test_run_imports_no_other_command():
     assert not [name for name in modules if name.startswith(("gateway.features", "gateway.cluster"))]
 
 
-@pytest.mark.long
-def test_the_help_imports_no_service_and_no_large_library():
+def test_the_help_imports_no_command():
     modules = imported_by("cli(['--help'], standalone_mode=False)")
-    assert "gateway.fleet.cli.group" in modules
-    assert not modules & {"rich", "grpc", "tuf", "gateway.runtime.runtime", "gateway.cluster.client"}
+    commands = {command.callback.__module__ for command in cli.commands.values() if command.callback}
+    assert {"gateway.fleet.cli.group", "drivers.can.tools.commands", "gateway.cli.run"} <= commands
+    assert not modules & {*commands, "asyncio", "pydantic", "rich"}
+
+
+def test_declared_summaries_are_those_of_the_commands():
+    text = " ".join(help_sections().values())
+    for name, command in cli.commands.items():
+        assert f"{name} {command.get_short_help_str(limit=200)}" in text
+
+
+def test_subcommands_of_shipped_features_are_in_their_groups():
+    for feature in features().usable:
+        for name, declared in feature.declared.commands.items():
+            group, _, subcommand = name.partition(" ")
+            if subcommand:
+                assert cli.commands[group].get_command(None, subcommand) is feature.load(declared.reference)
+
+
+def test_the_help_names_the_first_steps_and_the_manual():
+    assert "gateway init site" in help_sections()["Start here"]
+    assert invoke("--help").output.endswith(f"Manual: {ROOT / 'README.md'}\n")

@@ -48,6 +48,14 @@ def test_init_writes_the_starter_and_prints_one_address_with_a_valid_code(tmp_pa
     assert " console expose --config 'my site'\n" in output
 
 
+def test_every_printed_command_names_the_program_and_the_state(tmp_path, monkeypatch):
+    (tmp_path / "gateway").touch()
+    monkeypatch.setattr("sys.argv", [f"{tmp_path}/gateway"])
+    output = gateway("init", "--state", "my state")
+    for command in ("run .", "console code", "console expose"):
+        assert f" {tmp_path}/gateway {command} --state 'my state'" in output
+
+
 def test_init_keeps_an_existing_configuration(tmp_path):
     (tmp_path / "gateway.yaml").write_text(BY_HAND + "console: {listen: '127.0.0.1:9000'}\n")
     output = gateway("init", "--listen", "127.0.0.1:9001")

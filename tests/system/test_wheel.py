@@ -19,7 +19,7 @@ from tests.system.waiting import ROOT
 from tests.timeouts import scaled_timeout
 
 __all__ = ["site"]
-pytestmark = [pytest.mark.kills, pytest.mark.long]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 MANUAL = "share/doc/edge-gateway"
 DRIVER = ROOT / "examples/driver-hwmon"
 
@@ -74,6 +74,10 @@ def test_every_link_in_the_manual_resolves(home: Path) -> None:
     ]
     assert links
     assert [f"{page}: {target}" for page, target in links if not (page.parent / target).exists()] == []
+
+
+def test_the_help_names_the_installed_manual(gateway, home: Path) -> None:
+    assert gateway("--help").stdout.endswith(f"Manual: {home / MANUAL}/README.md\n")
 
 
 def test_the_examples_run(home: Path) -> None:

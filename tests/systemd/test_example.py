@@ -31,7 +31,9 @@ def test_uncommented_example_is_valid(tmp_path: Path) -> None:
 
 
 def test_manual_pages_referenced_by_the_package_exist() -> None:
-    texts = [TEXT, *(path.read_text() for path in (ROOT / "systemd").rglob("*") if path.is_file())]
+    texts = [path.read_text() for path in (ROOT / "systemd").rglob("*") if path.is_file()]
     pages = {page for text in texts for page in re.findall(r"/usr/share/doc/edge-gateway/([\w/.-]+)", text)}
+    assert "/usr/share" not in TEXT  # installations without the package have this file too
+    pages |= set(re.findall(r"docs/\S+\.md", TEXT))
     assert {"docs/configuration.md", "docs/appliance.md"} <= pages
     assert [page for page in pages if not (ROOT / page).exists()] == []

@@ -46,7 +46,9 @@ FEATURE: Final = Feature(
             has_test=True,
         ),
     ),
-    commands={"alarms": CliCommand("cli:alarms", "operate")},
+    commands={
+        "alarms": CliCommand("cli:alarms", "operate", "List, acknowledge, comment on and shelve alarms.")
+    },
     command_hooks="cli:Hooks",
     services=(
         ServiceEntry(name="alarms", stage=Stage.BEFORE_LINKS),

@@ -11,8 +11,8 @@ FEATURE: Final = Feature(
     routes=dict.fromkeys(("/api/v1/backup", "/api/v1/restore", "/api/v1/reset"), "api:routes"),
     pages=("pages:PAGES",),
     commands={
-        "backup": CliCommand("cli:backup", "operate"),
-        "restore": CliCommand("cli:restore_command", "operate"),
+        "backup": CliCommand("cli:backup", "operate", "Back up the configuration, journal and audit log."),
+        "restore": CliCommand("cli:restore_command", "operate", "Restore a backup."),
     },
     before_start={
         "restore.json": "restore_at_start:finish_at_start",

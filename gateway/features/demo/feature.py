@@ -9,5 +9,10 @@ from gateway.core.feature import CliCommand, Feature
 FEATURE: Final = Feature(
     contract=1,
     requires=("cluster",),
-    commands={"demo": CliCommand("cli:demo", "run"), "cluster demo": CliCommand("cli:cluster_demo_command")},
+    commands={
+        "demo": CliCommand(
+            "cli:demo", "run", "Run a simulated plant, a broker and the gateway between them."
+        ),
+        "cluster demo": CliCommand("cli:cluster_demo_command"),
+    },
 )

@@ -63,8 +63,10 @@ FEATURE: Final = Feature(
         ),
     ),
     commands={
-        "documents": CliCommand("cli.queues:documents", "hospital"),
-        "patients": CliCommand("patients.cli:patients", "hospital"),
+        "documents": CliCommand(
+            "cli.queues:documents", "hospital", "Show documents; hold, release or resend queues."
+        ),
+        "patients": CliCommand("patients.cli:patients", "hospital", "Assign bedside devices to patients."),
         "journal documents": CliCommand("cli.journal:journal_documents"),
         "journal replay": CliCommand("cli.queues:replay"),
     },

@@ -11,7 +11,7 @@ FEATURE: Final = Feature(
     routes={"/v1/explain": "api:routes", "/api/v1/explain": "api:routes"},
     pages=("pages:PAGES",),
     commands={
-        "explain": CliCommand("cli:explain", "inspect"),
-        "what-if": CliCommand("cli:what_if_command", "inspect"),
+        "explain": CliCommand("cli:explain", "inspect", "Trace a value from registers to messages."),
+        "what-if": CliCommand("cli:what_if_command", "inspect", "Preview calculated tags with other inputs."),
     },
 )

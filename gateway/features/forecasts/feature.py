@@ -10,7 +10,7 @@ FEATURE: Final = Feature(
     contract=1,
     sections={"analyze": Section("config:AnalyzeSection", read="config:read_analyze")},
     routes={"/v1/analyze": "api:routes", "/api/v1/analyze": "api:routes"},
-    commands={"forecast": CliCommand("cli:forecast", "inspect")},
+    commands={"forecast": CliCommand("cli:forecast", "inspect", "Forecast the value of a tag.")},
     services=(ServiceEntry(name="analyze", settings="service:settings", stage=Stage.BEFORE_SERVERS),),
     topics="service:topics",
 )

@@ -23,7 +23,9 @@ FEATURE: Final = Feature(
         secret_copies={"shared/configuration*": "configurations that a cloud proposes"},
         redact={"shadows": "files:shadows_without_secrets"},
     ),
-    commands={"shadow": CliCommand("cli:shadow", "operate")},
+    commands={
+        "shadow": CliCommand("cli:shadow", "operate", "Show device shadows and confirm desired values.")
+    },
     command_hooks="cli:Hooks",
     services=(ServiceEntry(name="sync", stage=Stage.BEFORE_LINKS),),
     topics="service:topics",
