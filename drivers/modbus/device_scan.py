@@ -222,7 +222,7 @@ class Scan:
             self.aborted = _LOST
             return self.skip(job, _LOST)
         if isinstance(event, TimedOut):
-            reason = f"no response within {self.device.timeout_ns // 1_000_000} ms"
+            reason = event.describe(f"{self.device.timeout_ns // 1_000_000} ms")
             if self.device.adaptive_timeout is not None:
                 self.device.adaptive_timeout.record_timeout()
         else:

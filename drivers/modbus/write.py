@@ -277,7 +277,8 @@ def outcome_of(event: Event | None) -> tuple[Outcome, str]:
         return outcome, pdu.describe_exception(event.code)
     if isinstance(event, TimedOut):
         if event.was_sent:
-            return Outcome.UNKNOWN, "sent, but the response timed out"
+            damage = f": {event.describe_damage()}" if event.damaged_bytes else ""
+            return Outcome.UNKNOWN, f"sent, but the response timed out{damage}"
         return Outcome.EXPIRED, "timed out before it was sent"
     if isinstance(event, Lost):
         if event.was_sent:

@@ -21,7 +21,7 @@ from drivers.modbus.one_shot_client import OneShotClient
 from drivers.modbus.requests import Reply
 from drivers.modbus.scan_parts import device_model, tag_model
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import ExceptionResponse, Lost, Mismatched, Response
+from drivers.modbus.wire.client import ExceptionResponse, Lost, Mismatched, Response, TimedOut
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.client.browsing import raise_first
@@ -163,7 +163,8 @@ class ModbusBrowser:
                 self._disconnects_link = True
                 return _DISCONNECTS
             return Failure(Cause.TIMEOUT, "the connection was closed without a response")
-        return Failure(Cause.TIMEOUT, f"no response within {self._link.timeout_ns / 1e9:g} s")
+        assert isinstance(reply, TimedOut)  # a read is never broadcast
+        return Failure(Cause.TIMEOUT, reply.describe(f"{self._link.timeout_ns / 1e9:g} s"))
 
     async def _request(self, request: bytes) -> Reply:
         connection, unit = self._connection, self._device.unit

@@ -41,7 +41,7 @@ def response_lines(request: bytes, exchange: Exchange, *, timeout_ns: int) -> li
         case ExceptionResponse():
             description, style = f"rejected: {describe_exception(event.code)}", "yellow"
         case TimedOut():
-            description, style = f"no response within {timeout_ns / 1e6:g} ms", "red"
+            description, style = event.describe(f"{timeout_ns / 1e6:g} ms"), "red"
             elapsed = ""
         case Mismatched():
             description, style = f"unexpected response: found {event.found}, expected {event.expected}", "red"

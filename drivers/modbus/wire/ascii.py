@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from drivers.modbus.wire.client import Counters
-from drivers.modbus.wire.rtu import Frame
+from drivers.modbus.wire.rtu import Frame, HeaderCheck
 
 ADU_SIZE_MAX: Final = 513  # characters, §2.5.2
 OVERHEAD: Final = 7  # characters: colon, address, checksum, CR LF
@@ -58,8 +58,19 @@ class Framer:
             self._rest = b""
         self._buffer(self._rest + rest)
 
+    def is_inside_frame(self, is_header: HeaderCheck) -> bool:  # noqa: ARG002 - the colon is the header
+        """Return whether a frame has started and is unfinished."""
+        return bool(self._rest)
+
+    def on_pause(self, frames: list[Frame], is_header: HeaderCheck) -> None:
+        """Do nothing: an unfinished frame cannot hide the next one, which starts with a colon."""
+
     def on_idle_timeout(self, frames: list[Frame]) -> None:  # noqa: ARG002 - same signature as the RTU framer
         """Discard the incomplete frame after the inter-character timeout."""
+        self.discard()
+
+    def discard(self) -> None:
+        """Count the buffered data as damaged and discard it."""
         self._drop(self._rest, 0)
         self._rest = b""
 

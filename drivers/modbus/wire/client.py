@@ -65,6 +65,21 @@ class TimedOut(msgspec.Struct, frozen=True, gc=False):
 
     token: object
     was_sent: bool
+    damaged_bytes: int = 0  # bytes received meanwhile that were no valid frame; only with serial framing
+
+    def describe(self, timeout: str) -> str:
+        """Return the reason for users. `timeout` is the formatted duration."""
+        if self.damaged_bytes:
+            return f"no valid response within {timeout}: {self.describe_damage()}"
+        return f"no response within {timeout}"
+
+    def describe_damage(self) -> str:
+        """Describe the damaged data and its usual causes."""
+        size = "1 byte" if self.damaged_bytes == 1 else f"{self.damaged_bytes} bytes"
+        return (
+            f"received {size} of damaged data (wrong checksum or incomplete frame); "
+            "check the wiring, and the baud rate and parity in `serial` or in the converter"
+        )
 
 
 class Lost(msgspec.Struct, frozen=True, gc=False):

@@ -15,7 +15,8 @@ import msgspec
 from drivers.modbus.wire import ascii as ascii_
 from drivers.modbus.wire import rtu
 from drivers.modbus.wire.client import Counters
-from drivers.modbus.wire.rtu import Frame, FrameKinds
+from drivers.modbus.wire.pdu import PDU_SIZE_MAX
+from drivers.modbus.wire.rtu import Frame, FrameKinds, HeaderCheck
 
 ADDRESS_MAX: Final = 247  # highest slave address, §2.2; 248 to 255 are reserved
 BROADCAST: Final = 0  # address of all slaves, §2.2
@@ -25,7 +26,9 @@ _FAST_BAUD: Final = 19_200  # above this rate the inter-frame silence is fixed, 
 _FAST_SILENCE_NS: Final = 1_750_000
 _ASCII_CHARACTER_TIMEOUT_NS: Final = 1_000_000_000  # inter-character timeout, §2.5.2.1
 LATENCY_NS: Final = 20_000_000  # USB adapters deliver bytes every 16 ms, plus scheduling delay
-TCP_SEGMENT_TIMEOUT_NS: Final = 100_000_000  # timeout between two TCP segments of one frame
+TCP_SEGMENT_TIMEOUT_NS: Final = 100_000_000  # usual maximum between two TCP segments of one frame
+_LATENCY_TIMER_NS: Final = 300_000_000  # the latency timer of a USB adapter can be set as high as 255 ms
+_TCP_CHUNK_GAP_NS: Final = 3_000_000_000  # the baud rate is unknown; enough for 256 bytes at 1200 baud
 
 
 class Mode(enum.Enum):
@@ -48,7 +51,8 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
 
     character_ns: int  # transmission time of one character; 0 over TCP
     silence_ns: int  # minimum idle time before sending
-    patience_ns: int  # an incomplete frame is discarded after this time without data
+    patience_ns: int  # this time without data is a pause, which may end a frame
+    chunk_gap_ns: int  # longest time between two chunks of one frame
     quiet_ns: int  # idle time required before sending after a timeout
     turnaround_ns: int = TURNAROUND_NS
 
@@ -75,6 +79,8 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
             character_ns=character_ns,
             silence_ns=silence_ns if is_rtu else 0,
             patience_ns=silence_ns + latency_ns if is_rtu else max(_ASCII_CHARACTER_TIMEOUT_NS, latency_ns),
+            chunk_gap_ns=mode.size(PDU_SIZE_MAX) * character_ns
+            + max(latency_ns, _LATENCY_TIMER_NS if is_rtu else _ASCII_CHARACTER_TIMEOUT_NS),
             quiet_ns=silence_ns + latency_ns,
             turnaround_ns=turnaround_ns,
         )
@@ -88,6 +94,7 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
             character_ns=0,
             silence_ns=0,
             patience_ns=patience_ns,
+            chunk_gap_ns=max(patience_ns, _TCP_CHUNK_GAP_NS),
             quiet_ns=patience_ns,
             turnaround_ns=turnaround_ns,
         )
@@ -109,8 +116,20 @@ class Framer(Protocol):
         """Parse `data` and append the completed frames to `frames`."""
         ...
 
+    def is_inside_frame(self, is_header: HeaderCheck) -> bool:
+        """Return whether the buffer contains the start of an unfinished frame that is not noise."""
+        ...
+
+    def on_pause(self, frames: list[Frame], is_header: HeaderCheck) -> None:
+        """Append the frames that a pause delimits, and keep a frame that may continue."""
+        ...
+
+    def discard(self) -> None:
+        """Count the buffered data as damaged and discard it."""
+        ...
+
     def on_idle_timeout(self, frames: list[Frame]) -> None:
-        """Flush the buffer after no data has arrived for `Timing.patience_ns`."""
+        """Discard the unfinished frame, and append any complete frames that follow its start."""
         ...
 
     def clear(self) -> None:

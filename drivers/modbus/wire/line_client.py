@@ -6,6 +6,9 @@ another slave counts as late, and waiting continues. After a timeout, nothing is
 If a request's response would look like one that is still outstanding, the request waits until that one
 arrives or twice its timeout has passed.
 
+A response may arrive in chunks, with any pauses, until its timeout. If it is unfinished then, or starts late,
+the next request waits for its end, so that they do not collide and its data is not searched for frames.
+
 An even later response can still be mistaken for that of a newer request of the same shape to the same slave.
 Only a timeout longer than the slave's worst delay prevents this.
 """
@@ -44,6 +47,7 @@ class _Pending(msgspec.Struct, gc=False):
     frame: bytes
     timeout_ns: int
     deadline_ns: int
+    noise_bytes: int  # the session's counter when the request was queued, or sent
     sent_ns: int = -1
 
     @property
@@ -77,6 +81,12 @@ def _fits(expected: ExpectedResponse, pdu: bytes) -> bool:
     return pdu.startswith(expected.head) and len(pdu) == (expected.size or len(pdu))
 
 
+def _starts_response(expected: ExpectedResponse, pdu: bytes) -> bool:
+    """Return whether an unfinished PDU starts like the expected response or an exception response to it."""
+    head = expected.head
+    return bool(pdu) and (head.startswith(pdu[: len(head)]) or pdu[0] == head[0] | EXCEPTION_FLAG)
+
+
 def _may_repeat(expected: ExpectedResponse) -> bool:
     """Return whether a valid response could be identical to the request."""
     request = expected.request
@@ -104,6 +114,9 @@ class LineClientSession:
         ] = {}  # outstanding late responses by unit address, so at most 256
         self._clear_ns = 0  # earliest time to send
         self._last_received_ns = 0
+        self._is_paused = False  # the framer has been notified of the pause since then
+        self._late_gap_ns = 0  # how long to wait for each further chunk of a late response
+        self._late_until_ns = 0  # end of that wait; 0 unless a late response is unfinished
         self._is_draining = False  # waiting for the line to go idle after a timeout
         self._is_send_signalled = False  # the caller has been notified that it can send
 
@@ -143,7 +156,8 @@ class LineClientSession:
             expected=expected,
             frame=self._mode.encode(unit, pdu),
             timeout_ns=timeout_ns,
-            deadline_ns=max(now_ns, self._clear_ns) + timeout_ns,
+            deadline_ns=max(now_ns, self._free_ns()) + timeout_ns,
+            noise_bytes=self.counters.noise_bytes + self._framer.buffered,
         )
         self._is_send_signalled = False
         self.counters.requests += 1
@@ -151,7 +165,7 @@ class LineClientSession:
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
         """Parse received data and match the response to the request. Invalid data is counted and skipped."""
-        self._last_received_ns = now_ns
+        self._last_received_ns, self._is_paused = now_ns, False
         rest_ns = self._timing.quiet_ns if self._is_draining else self._timing.silence_ns
         is_waiting = self._pending is not None and not self._pending.was_sent
         # A response proves that the request was fully sent, even if the port is faster than its baud rate.
@@ -166,14 +180,18 @@ class LineClientSession:
                 self.frames.add(
                     now_ns, "fault", 0, b"", None, f"wrong checksum or incomplete frame: {data.hex(' ')}"
                 )
-        return self._match(frames, now_ns)
+        events = self._match(frames, now_ns)
+        self._wait_for_late_response()
+        return events
 
     def to_send(self, now_ns: int) -> list[bytes]:
         """Return the request frame once the line has been idle long enough."""
         pending = self._pending
-        if pending is None or pending.was_sent or now_ns < self._clear_ns:
+        if pending is None or pending.was_sent or now_ns < self._free_ns():
             return []
-        self._flush_framer()  # data received before the request cannot be its response
+        self._echo.flush()
+        self._framer.discard()  # data received before the request cannot be its response
+        pending.noise_bytes = self.counters.noise_bytes
         self._is_draining = False
         timing = self._timing
         pending.sent_ns = now_ns
@@ -187,6 +205,7 @@ class LineClientSession:
             size = expected.size or _PROBABLE_PDU_SIZE
             response_ns = self._mode.size(size) * timing.character_ns
             pending.deadline_ns = on_wire_ns + pending.timeout_ns + response_ns
+            self._late_gap_ns = min(timing.chunk_gap_ns, pending.timeout_ns + response_ns)
             self._echo.sent(pending.frame, is_unlike_answer=not _may_repeat(expected))
             self._framer.expect((bytes((expected.unit, expected.request[0])),), expected.size)
         if self.frames.until_ns:
@@ -211,7 +230,7 @@ class LineClientSession:
         self.counters.end_busy_period(now_ns)
         self._framer.clear()
         self._echo.clear()
-        self._clear_ns = 0
+        self._clear_ns = self._late_until_ns = 0
         self._is_draining = False
         return [] if pending is None else [Lost(pending.token, pending.was_sent)]
 
@@ -219,24 +238,31 @@ class LineClientSession:
         """Return the next deadline: the line becomes free, the request times out, or a
         partial frame expires.
         """
-        deadline_ns = self._last_received_ns + self._timing.patience_ns if self._framer.buffered else None
+        deadline_ns = self._buffer_deadline_ns()
         pending = self._pending
         if pending is None:
             return deadline_ns
         request_ns = pending.deadline_ns
         if not pending.was_sent and not self._is_send_signalled:
-            request_ns = min(request_ns, self._clear_ns)
+            request_ns = min(request_ns, self._free_ns())
         return request_ns if deadline_ns is None else min(request_ns, deadline_ns)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
         """Discard an expired partial frame and time out an expired request. Call `to_send` afterwards."""
         events: list[Event] = []
-        if self._framer.buffered and now_ns >= self._last_received_ns + self._timing.patience_ns:
-            events = self._match(self._flush_framer(), now_ns)
+        buffer_ns = self._buffer_deadline_ns()
+        if buffer_ns is not None and now_ns >= buffer_ns:
+            if self._is_paused:
+                self._framer.discard()
+            else:
+                self._is_paused = True
+                frames: list[Frame] = []
+                self._framer.on_pause(frames, self._is_response_header)
+                events = self._match(frames, now_ns)
         pending = self._pending
         if pending is None:
             return events
-        if not pending.was_sent and now_ns >= self._clear_ns:
+        if not pending.was_sent and now_ns >= self._free_ns():
             self._is_send_signalled = (
                 True  # the caller sends now if it can; only the timeout remains to be scheduled
             )
@@ -247,6 +273,39 @@ class LineClientSession:
         if self._pending is not None:
             events.append(self._expire(self._pending, now_ns))
         return events
+
+    def _free_ns(self) -> int:
+        """Return the earliest time at which a request can be sent."""
+        return max(self._clear_ns, self._late_until_ns)
+
+    def _buffer_deadline_ns(self) -> int | None:
+        """Return when buffered data has paused or expired, or None if only the request's timeout applies."""
+        if not self._framer.buffered:
+            return None
+        pause_ns = self._last_received_ns + self._timing.patience_ns
+        if not self._is_paused:
+            return pause_ns
+        if self._pending is not None and self._pending.was_sent:
+            return None
+        return max(pause_ns, self._late_until_ns)
+
+    def _is_response_header(self, data: bytes) -> bool:
+        """Return whether `data` starts like the response to the pending request or to one that timed out."""
+        unit, pdu, pending = data[0], data[1:], self._pending
+        outstanding = self._outstanding.get(unit)
+        if outstanding is not None and _starts_response(outstanding.expected, pdu):
+            return True
+        if pending is None or not pending.was_sent or unit != pending.expected.unit:
+            return False
+        return _starts_response(pending.expected, pdu)
+
+    def _wait_for_late_response(self) -> None:
+        """Delay the next request for as long as a late response is arriving."""
+        self._late_until_ns = 0
+        if not self._outstanding or (self._pending is not None and self._pending.was_sent):
+            return
+        if self._framer.is_inside_frame(self._is_response_header):
+            self._late_until_ns = self._last_received_ns + self._late_gap_ns
 
     def _expire(self, pending: _Pending, now_ns: int) -> Event:
         self._pending = None
@@ -263,19 +322,25 @@ class LineClientSession:
                 pending.expected, now_ns + pending.timeout_ns
             )
             self._drain(now_ns)
-        return TimedOut(pending.token, pending.was_sent)
+            self._wait_for_late_response()
+        damaged_bytes = self.counters.noise_bytes - pending.noise_bytes
+        if pending.was_sent:
+            damaged_bytes += self._framer.buffered
+        return TimedOut(pending.token, pending.was_sent, max(0, damaged_bytes))
 
     def _drain(self, now_ns: int) -> None:
         self._is_draining = True
         self._clear_ns = max(self._clear_ns, now_ns + self._timing.quiet_ns)
 
     def _flush_framer(self) -> list[Frame]:
-        """Discard the partial frame and return any complete frames buffered after it."""
+        """Return the frames that are buffered behind noise. Only an unfinished response stays buffered."""
         frames: list[Frame] = []
         buffered = self._echo.flush()
         if buffered:
             self._framer.feed(buffered, frames)
-        self._framer.on_idle_timeout(frames)
+        self._framer.on_pause(frames, self._is_response_header)
+        if not self._framer.is_inside_frame(self._is_response_header):
+            self._framer.on_idle_timeout(frames)
         return frames
 
     def _match(self, frames: list[Frame], now_ns: int) -> list[Event]:

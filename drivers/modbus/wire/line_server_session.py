@@ -17,7 +17,7 @@ from drivers.modbus.wire import ascii as ascii_
 from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.line import ADDRESS_MAX, BROADCAST, Echo, Framer, Mode, Timing, framer
 from drivers.modbus.wire.pdu import EXCEPTION_FLAG, PDU_SIZE_MAX, ExceptionCode
-from drivers.modbus.wire.pdu_size import request_size
+from drivers.modbus.wire.pdu_size import is_multiple_write, request_size
 from drivers.modbus.wire.respond import DeferredResponse, Reply
 from drivers.modbus.wire.rtu import Frame, FrameKinds
 from drivers.modbus.wire.server import DEFERRED_MAX, QUEUED_BYTES_MAX, Indication
@@ -55,6 +55,10 @@ class _Slot(msgspec.Struct, gc=False):
     conclude: Callable[[ExceptionCode | None], bytes] | None = None
 
 
+def _is_write_header(data: bytes) -> bool:
+    return is_multiple_write(data[1:])
+
+
 class LineServerSession:
     """The server session of one line.
 
@@ -88,6 +92,7 @@ class LineServerSession:
         self._slots: deque[_Slot] = deque()  # at most QUEUED_MAX
         self._clear_ns = 0
         self._last_received_ns = 0
+        self._is_paused = False  # the framer has been notified of the pause since then
         self._is_send_signalled = False
 
     @property
@@ -97,11 +102,15 @@ class LineServerSession:
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Indication]:  # noqa: ARG002
         """Parse received data and handle requests for served units. Invalid data is counted and skipped."""
-        self._last_received_ns = now_ns
+        self._last_received_ns, self._is_paused = now_ns, False
         self._clear_ns = max(self._clear_ns, now_ns + self._timing.silence_ns)
         self._is_send_signalled = False
         data = self._echo.strip(data)
-        return self._process(data, is_silent=False) if data else []
+        frames: list[Frame] = []
+        errors = self.counters.check_errors
+        if data:
+            self._framer.feed(data, frames)
+        return self._process(frames, self.counters.check_errors - errors)
 
     def conclude(self, token: object, exception_code: ExceptionCode | None) -> bool:
         """Supply the result of a deferred write.
@@ -146,17 +155,28 @@ class LineServerSession:
 
     def deadline_ns(self) -> int | None:
         """Return when a response can be sent or a partial frame expires, or None."""
-        deadline_ns = self._last_received_ns + self._timing.patience_ns if self._framer.buffered else None
+        deadline_ns = self._buffer_deadline_ns() if self._framer.buffered else None
         if self._slots and self._slots[0].answer and not self._is_send_signalled:
             return self._clear_ns if deadline_ns is None else min(self._clear_ns, deadline_ns)
         return deadline_ns
 
     def on_deadline(self, now_ns: int) -> list[Indication]:
-        """Flush an expired partial frame. Call `to_send` afterwards."""
+        """Handle a pause, or discard an expired partial frame. Call `to_send` afterwards."""
         self._is_send_signalled = now_ns >= self._clear_ns
-        if not self._framer.buffered or now_ns < self._last_received_ns + self._timing.patience_ns:
+        if not self._framer.buffered or now_ns < self._buffer_deadline_ns():
             return []
-        return self._process(self._echo.flush(), is_silent=True)
+        frames: list[Frame] = []
+        errors = self.counters.check_errors
+        if self._is_paused:
+            self._framer.discard()
+        else:
+            self._is_paused = True
+            self._framer.on_pause(frames, _is_write_header)
+        return self._process(frames, self.counters.check_errors - errors)
+
+    def _buffer_deadline_ns(self) -> int:
+        timing = self._timing
+        return self._last_received_ns + (timing.chunk_gap_ns if self._is_paused else timing.patience_ns)
 
     @property
     def has_echo(self) -> bool:
@@ -170,14 +190,8 @@ class LineServerSession:
         if isinstance(self._framer, ascii_.Framer):
             self._framer.delimiter = bytes((character,))
 
-    def _process(self, data: bytes, *, is_silent: bool) -> list[Indication]:
-        frames: list[Frame] = []
-        errors = self.counters.check_errors
-        if data:
-            self._framer.feed(data, frames)
-        if is_silent:
-            self._framer.on_idle_timeout(frames)
-        for _ in range(self.counters.check_errors - errors):
+    def _process(self, frames: list[Frame], damaged_frames: int) -> list[Indication]:
+        for _ in range(damaged_frames):
             self._station.count_bad_frame()
         indications: list[Indication] = []
         for unit, pdu in frames:

@@ -75,6 +75,15 @@ def request_size(data: bytes) -> int:
     return UNKNOWN_SIZE
 
 
+def is_multiple_write(data: bytes) -> bool:
+    """Return whether `data` starts a request of function 15, 16 or 23 whose two counts agree."""
+    at = _COUNTED_REQUESTS.get(data[0], 0) if data else 0
+    if not 1 < at < len(data):
+        return False
+    quantity = data[at - 2] << 8 | data[at - 1]
+    return 0 < data[at] == ((quantity + 7) // 8 if data[0] == _F.WRITE_MULTIPLE_COILS else 2 * quantity)
+
+
 def response_size(data: bytes) -> int:
     """Return the size of the response that starts with `data`, or `NEEDS_MORE` or `UNKNOWN_SIZE`.
 

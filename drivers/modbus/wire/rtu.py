@@ -2,8 +2,8 @@
 
 MODBUS over Serial Line V1.02 §2.5.1: address, PDU, CRC; at most 256 bytes. The 3.5-character silence that
 ends a frame (§2.5.1.1) is not observable through a USB adapter, a scheduler or a network. Instead, a frame
-ends where its function code and byte counts indicate, if the checksum matches. A longer silence, reported by
-the caller, discards a partial frame and terminates frames of unknown length.
+ends where its function code and byte counts indicate, if the checksum matches. A pause, reported by the
+caller, discards noise and terminates frames of unknown length; see `pauses`.
 """
 
 from __future__ import annotations
@@ -12,11 +12,12 @@ import enum
 import re
 from bisect import bisect_left
 from collections.abc import Callable, Iterable
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
 from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.crc import crc16, with_crc
+from drivers.modbus.wire.pauses import PausedData
 from drivers.modbus.wire.pdu import PDU_SIZE_MAX, FunctionCode
 from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNKNOWN_SIZE, request_size, response_size
 from drivers.modbus.wire.sieve import Sifted, sift
@@ -32,6 +33,8 @@ _WAIT: Final = -1
 
 Frame = tuple[int, bytes]
 """(address, PDU)"""
+HeaderCheck = Callable[[bytes], bool]
+"""Returns whether data, address first, starts with a header that is too specific to be noise."""
 
 
 class FrameKinds(enum.Enum):
@@ -95,9 +98,11 @@ class Framer:
         "_awaited_size",
         "_counters",
         "_failed",
+        "_is_server",
         "_is_sifting",
         "_is_synchronised",
         "_match",
+        "_pauses",
         "_rest",
         "_search",
         "_sifted",
@@ -120,6 +125,8 @@ class Framer:
         self._awaited: tuple[bytes, ...] = ()
         self._awaited_size = 0
         self._rest = b""
+        self._is_server: Final = frame_kinds is FrameKinds.ALL
+        self._pauses: tuple[int, ...] = ()  # positions in `_rest` before which a server saw a pause
         self._failed = 0  # size of the longest frame at the start of `_rest` whose checksum was wrong
         self._sifted = _NOTHING_SIFTED
         self._stop = 0  # end of this pass: later positions are not examined until more data arrives
@@ -151,6 +158,37 @@ class Framer:
         self._is_sifting &= len(data) >= SIFTED_SIZE_MIN
         self._scan(self._rest + data if self._rest else data, frames, is_silent=False)
 
+    def is_inside_frame(self, is_header: HeaderCheck) -> bool:
+        """Return whether the buffer contains the start of an unfinished frame that `is_header` recognises."""
+        return any(self._is_certain(is_header, position) for position in range(len(self._rest)))
+
+    def on_pause(self, frames: list[Frame], is_header: HeaderCheck) -> None:
+        """Append the frames that a pause delimits, discard noise, and keep a frame that may continue."""
+        buffer = self._rest
+        accepted, keep = PausedData(
+            size=len(buffer),
+            frame_size=cache(self._valid_size),
+            may_continue=partial(self._may_continue, is_header),
+            is_certain=cache(partial(self._is_certain, is_header)),
+        ).split(self._pauses)
+        position = 0
+        for span in accepted:
+            self._count_noise(span.start - position)
+            frames.append((buffer[span.start], buffer[span.start + 1 : span.stop - 2]))
+            self._counters.frames += 1
+            position, self._is_synchronised = span.stop, True
+        self._count_noise(keep - position)
+        if self._is_server:
+            self._pauses = (*self._pauses, len(buffer))
+        self._keep(buffer, keep)
+        self._failed, self._is_sifting = 0, False
+        self._is_synchronised |= not self._rest
+
+    def discard(self) -> None:
+        """Count the buffered data as damaged and discard it, including any frames inside it."""
+        self._count_noise(len(self._rest))
+        self.clear()
+
     def on_idle_timeout(self, frames: list[Frame]) -> None:
         """Discard the partial frame after an idle timeout, and append any complete frames that follow it."""
         if self._rest:
@@ -159,9 +197,43 @@ class Framer:
 
     def clear(self) -> None:
         """Discard buffered data after the connection has been replaced."""
-        self._rest = b""
+        self._rest, self._pauses = b"", ()
         self._failed = 0
         self._is_synchronised, self._is_sifting = True, False
+
+    def _valid_size(self, position: int) -> int:
+        self._failed = 0
+        if position and not self._match(self._rest, position):
+            return _NONE
+        return self._size_at(self._rest, position, len(self._rest), is_silent=True)
+
+    def _is_unfinished(self, position: int) -> bool:
+        available = len(self._rest) - position
+        sizes = self._sizes_at(self._rest, position, available)
+        return sizes[0] == _WAIT or sizes[-1] > available
+
+    def _is_certain(self, is_header: HeaderCheck, position: int) -> bool:
+        return is_header(self._rest[position:]) and self._is_unfinished(position)
+
+    def _may_continue(self, is_header: HeaderCheck, position: int) -> bool:
+        data = self._rest[position:]
+        return (
+            (self._is_server and self._is_synchronised and not position)  # any station's frame
+            or data.startswith(self._awaited)
+            or (len(data) == 1 and any(start.startswith(data) for start in self._awaited))
+            or is_header(data)
+        ) and self._is_unfinished(position)
+
+    def _count_noise(self, size: int) -> None:
+        if size:
+            self._counters.check_errors += self._is_synchronised
+            self._counters.noise_bytes += size
+            self._is_synchronised = False
+
+    def _keep(self, buffer: bytes, position: int) -> None:
+        self._rest = buffer[position:]
+        if self._pauses:
+            self._pauses = tuple({pause - position for pause in self._pauses if pause > position})
 
     def _scan(self, buffer: bytes, frames: list[Frame], *, is_silent: bool) -> None:
         counters = self._counters
@@ -180,15 +252,12 @@ class Framer:
             elif size == _WAIT:
                 break
             else:
-                if self._is_synchronised:
-                    self._is_synchronised = False
-                    counters.check_errors += 1
-                counters.noise_bytes += 1
+                self._count_noise(1)
                 failures += 1
                 self._is_sifting |= failures > FAILURES_MAX
                 position = self._next(buffer, position + 1, is_silent=is_silent)
             self._failed = 0
-        self._rest = buffer[position:]
+        self._keep(buffer, position)
 
     def _next(self, buffer: bytes, position: int, *, is_silent: bool) -> int:
         """Return the next possible frame start at or after `position`."""

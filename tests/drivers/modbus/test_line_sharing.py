@@ -166,3 +166,27 @@ def test_ten_meters_at_9600_baud_one_of_them_dead() -> None:
     possible = (100 * S - SETTLED_NS) / (9 * exchange_ns)
     for unit in range(1, 10):
         assert shared.answered[unit] >= 0.9 * possible, unit
+
+
+def test_slow_line_is_read_although_the_port_pauses_between_chunks() -> None:
+    shared = SharedWire(timing=Timing.serial(Mode.RTU, baud=1200))
+    assert poll_units([1], every="1s", seconds=15, shared=shared).answered[1] >= 4
+
+
+def test_wrong_checksums_are_named_in_the_reason() -> None:
+    parts = compile_link_parts(
+        "links: {plc: {driver: modbus, transport: rtu_over_tcp, host: '127.0.0.1:4001'}}\n"
+        "devices: {meter: {link: plc, unit: 1, tags: {t: {at: 'hr:0', type: uint16}}}}\n"
+    )
+
+    async def main() -> None:
+        Network(lambda wire, _: wire.feed_later(bytes.fromhex("01 03 02 0007 ffff"), 0.01)).install()
+        driver = make_driver(parts, sink=RecordingSink(), clock=LoopClock())
+        task = asyncio.create_task(driver.run())
+        await asyncio.sleep(10)
+        reason = driver.scanning.scans[0].device.health.reason
+        task.cancel()
+        await asyncio.wait([task])
+        assert reason.startswith("no valid response within 1000 ms: received 7 bytes of damaged data")
+
+    run(main())

@@ -240,7 +240,10 @@ def test_request_times_out_unsent_on_a_continuously_noisy_line(line: Line) -> No
         line.feed_bytes(b"\xff")
         line.wait(MS // 2)
     if line.timing.silence_ns:
-        assert line.events == [TimedOut(READ, was_sent=False)]
+        (event,) = line.events
+        assert isinstance(event, TimedOut)
+        assert not event.was_sent
+        assert "bytes of damaged data" in event.describe("1 s")
         assert len(line.sent) == 1
 
 
