@@ -13,10 +13,11 @@ from gateway.config.journal import HistorySection
 from gateway.config.publish import Publish
 from gateway.config.server_events import event_point
 from gateway.config.site import Site
+from gateway.config.slow_lines import SlowReport
 from gateway.core.point import Layout, Priority
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
-from gateway.pipeline.plan.subscriptions import LANES, as_tuple, by_lane
+from gateway.pipeline.plan.subscriptions import LANES, as_tuple, by_lane, rule_subscription
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match
 
@@ -89,7 +90,7 @@ def recorded_each_scan(
 ) -> dict[Layout, tuple[int, ...]]:
     """Return columns, including at least those of `counted`, for which the journal has every reading."""
     history = site.journal.history
-    if history is not None and ("report" not in history.model_fields_set or history.report.on == "scan"):
+    if history is not None and ("report" not in history.model_fields_set or history == _each_scan(history)):
         return journaled_columns(site, counted)
     return dict(
         recorded_columns(site, _each_scan(history or HistorySection.model_validate({})), counted).published
@@ -97,7 +98,8 @@ def recorded_each_scan(
 
 
 def _each_scan(history: HistorySection) -> HistorySection:
-    return history.model_copy(update={"report": history.report.model_copy(update={"on": "scan"})})
+    report = history.report.model_copy(update={"on": "scan", "min_ns": 0})
+    return history.model_copy(update={"report": report})
 
 
 def recorded_columns(site: Site, history: HistorySection, layouts: Iterable[Layout]) -> RecordedColumns:
@@ -105,8 +107,13 @@ def recorded_columns(site: Site, history: HistorySection, layouts: Iterable[Layo
     indexed = IndexedLayouts.of(layouts)
     of_history = dict(indexed.select(Match(tuple(history.match))))
     of_rules: dict[Layout, list[tuple[int, ...]]] = {}
-    for patterns in {tuple(rule.model.match) for rule in site.publish if covers_history(rule.model, history)}:
-        for layout, columns in indexed.select(Match(patterns)):
+    selections = {
+        (rule.model.match, tuple(rule.model.where.items())): rule
+        for rule in site.publish
+        if covers_history(rule.model, history)
+    }
+    for rule in selections.values():
+        for layout, columns in rule_subscription(rule).select(indexed):
             of_rules.setdefault(layout, []).append(as_tuple(columns))
     published: dict[Layout, tuple[int, ...]] = {}
     history_only: dict[Layout, tuple[int, ...]] = {}
@@ -144,8 +151,13 @@ def covers_history(rule: Publish, history: HistorySection) -> bool:
         return False  # the backlog may be thinned
     if rule.buffer.durability == "spill":
         return False  # values delivered promptly are never written to disk
+    if rule_report.on == "bend":
+        return False  # only the corners of the trend are recorded
+    slow_min_ns = rule.on_slow_line.min_ns if isinstance(rule.on_slow_line, SlowReport) else None
+    if max(rule_report.min_ns, slow_min_ns or 0) > history_report.min_ns:
+        return False
     if rule_report.on == "scan":
         return True
-    if history_report.on == "scan" or rule_report.min_ns > history_report.min_ns:
+    if history_report.on == "scan":
         return False
     return not history_report.heartbeat_ns or 0 < rule_report.heartbeat_ns <= history_report.heartbeat_ns

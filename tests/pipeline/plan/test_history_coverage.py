@@ -1,0 +1,74 @@
+"""The history relies on a publish rule only for the tags whose values that rule always records."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from gateway.config.load import load
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.history_rule import recorded_each_scan
+from gateway.pipeline.plan.kinds import kinds
+
+SITE = """
+version: 1
+gateway: {name: g}
+journal: {history: {%s}}
+devices:
+  press:
+    host: 127.0.0.1
+    unit: 1
+    tags:
+      force: {at: "hr:0", type: uint16, deadband: 1, attributes: {group: process}}
+      door: {at: "hr:1", type: uint16, deadband: 1, attributes: {group: safety}}
+uplinks: {cloud: {kind: mqtt, url: "mqtt://127.0.0.1"}}
+publish: [{uplink: cloud, topic: "{device}/{tag}", %s}]
+"""
+
+
+def compile_rule(directory: Path, history: str, rule: str) -> Compiled:
+    (directory / "gateway.yaml").write_text(SITE % (history, rule))
+    return compile_site(load(directory, kinds()))
+
+
+@pytest.mark.parametrize(
+    ("history", "rule", "history_only"),
+    [
+        ("", "", set()),
+        ("", "where: {group: safety}", {"force"}),
+        ("", "report: {on: scan, min: 1m}", {"force", "door"}),
+        ("report: {min: 1m}", "report: {on: scan, min: 1m}", set()),
+        ("", "report: {on: bend}", {"force", "door"}),
+        ("", "on_slow_line: {min: 1m}", {"force", "door"}),
+        ("report: {min: 1m}", "on_slow_line: {min: 1m}", set()),
+        ("", "on_slow_line: wait", set()),
+        ("", "on_slow_line: {compress: true}", set()),
+    ],
+)
+def test_history_records_what_a_rule_may_omit(
+    tmp_path: Path, history: str, rule: str, history_only: set[str]
+) -> None:
+    assert history_only == {
+        layout.points[column].tag
+        for stream in compile_rule(tmp_path, history, rule).history
+        for layout, columns in stream.columns.items()
+        for column in columns
+    }
+
+
+@pytest.mark.parametrize(
+    ("history", "rule", "count"),
+    [
+        ("report: {on: scan}", "", 2),
+        ("report: {on: scan, min: 1m}", "", 0),
+        ("report: {min: 1m}", "report: {on: scan, min: 1m}", 0),
+        ("report: {min: 1m}", "report: {on: scan}, where: {group: safety}", 1),
+    ],
+)
+def test_windows_count_from_the_journal_only_if_it_has_every_reading(
+    tmp_path: Path, history: str, rule: str, count: int
+) -> None:
+    compiled = compile_rule(tmp_path, history, rule)
+    [layout] = compiled.layouts
+    assert len(recorded_each_scan(compiled.site, {layout: (0, 1)})[layout]) == count
