@@ -19,7 +19,7 @@ from gateway.pipeline.windows.interrupted import InterruptedSpan
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag
 from gateway.pipeline.windows.plan import READING_FUNCTIONS, WindowGroup, WindowPlan
-from gateway.pipeline.windows.reloading import PreviousSources, redefined_columns
+from gateway.pipeline.windows.reloading import PreviousSources, moved_results, redefined_columns
 from gateway.pipeline.windows.saved import (
     SavedSpans,
     SavedTag,
@@ -111,9 +111,11 @@ class TimeWindows:
 
     def adopt(self, before: TimeWindows, monotonic_ns: int) -> None:
         """Carry over the state of unchanged tags from the engine that ran before a reload."""
-        self._ready.extend(
-            before.due(monotonic_ns + before._clock_offset_ns, monotonic_ns, is_sure=before._is_synchronised)
-        )
+        wall_ns = monotonic_ns + before._clock_offset_ns
+        pending = list(before.due(wall_ns, monotonic_ns, is_sure=before._is_synchronised))
+        if pending:
+            self._ready.extend(moved_results(pending, self.plan, before.plan))
+            self._due_ns = monotonic_ns
         self._adopt_sources(before, monotonic_ns)
         previous_columns = {
             (point.name, tag.text): (group, column)

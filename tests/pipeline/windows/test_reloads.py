@@ -149,3 +149,36 @@ def test_a_sliding_window_is_published_when_a_reload_adds_another(tmp_path: Path
     reload(site, tmp_path, [*tags, "low: {expr: min(pump-1/u), over: 31d}"], ZONED)
     site.wait(0)
     assert last(site, "peak") == (900, UNCERTAIN | PARTIAL)
+
+
+MEAN = "mean: {expr: mean(pump-1/u), every: 20s}"
+PEAK = "peak: {expr: max(pump-1/u), every: 20s}"
+
+
+@pytest.mark.parametrize("is_restored", [True, False], ids=["after a restart", "at the end of a span"])
+@pytest.mark.parametrize(
+    ("tags", "results"),
+    [
+        (["low: {expr: min(pump-1/u), every: 20s}", PEAK, MEAN], {"mean": 20, "peak": 30}),
+        ([PEAK], {"peak": 30}),
+        ([MEAN, PEAK.replace("max", "min")], {"mean": 20}),
+        ([MEAN.replace("20s", "1m")], {}),
+    ],
+    ids=["added", "removed", "redefined", "none left"],
+)
+def test_pending_results_move_to_the_new_layouts(
+    tmp_path: Path, tags: list[str], results: dict[str, int], is_restored: bool
+) -> None:
+    site = Site(tmp_path, MEAN, PEAK)
+    scan(site, 10, 10)
+    scan(site, 9, 30)
+    if is_restored:
+        scan(site, 1, 30)
+        saved = tuple(site.windows.states_to_save(lambda: site.now_ns - site.wall_offset_ns))
+        site.windows = site.create_windows(counts=saved)
+    else:
+        site.now_ns += SECOND
+    reload(site, tmp_path, tags, ZONED)
+    batches = list(site.windows.due(site.now_ns, site.now_ns - site.wall_offset_ns))
+    assert all(batch.layout in site.compiled.layouts for batch in batches)
+    assert {point.tag: value for batch in batches for point, value, _, _ in batch.rows()} == results
