@@ -18,27 +18,15 @@ from pathlib import Path
 
 import pytest
 
+from gateway.config.console import ConsoleSection
+from gateway.config.models import HttpSection
 from tests.drivers.dicom.namespace import run_in_namespace
 from tests.peers import require
 from tests.system.waiting import ROOT, until
 
-KINDS = (
-    "modbus",
-    "dnp3",
-    "iec104",
-    "opcua",
-    "s7",
-    "logix",
-    "bacnet",
-    "can",
-    "rtos",
-    "http",
-    "snmp",
-    "mqtt",
-    "sparkplug",
-    "hl7",
-    "dicom",
-    "fhir",
+TRY_IT = re.compile(r"^#+ +try it\b", re.IGNORECASE | re.MULTILINE)
+KINDS = sorted(
+    page.parent.name for page in ROOT.glob("drivers/*/README.md") if TRY_IT.search(page.read_text())
 )
 CHANGING = {"v"}  # fields of a printed message that differ from run to run
 
@@ -55,6 +43,11 @@ class Walkthrough:
         self.configuration = blocks["yaml"]
         self.commands = [shlex.split(line) for line in re.findall(r"^    (\S.*)$", prose, re.MULTILINE)]
         self.documented = [message(line.replace(",…}", "}")) for line in blocks["text"].splitlines()]
+        assert self.text.count("```") == 4, (
+            "a block besides the configuration and the output would not be run"
+        )
+        assert self.documented
+        self.mentioned = [shlex.split(command) for command in re.findall(r"`(gateway [^`]+)`", prose)]
 
     def missing_topics(self, output: str) -> list[str]:
         """Return the topics of the documented messages that are missing from the subscriber's output."""
@@ -116,11 +109,12 @@ def follow_the_page(folder: Path) -> None:
     until(lambda: shows_all(subscriber), screens)
     if folder.name == "fhir":
         until(lambda: re.search(r"POST /r4.*: 200", screens()), screens)
+    for command in walkthrough.mentioned:
+        subprocess.run(command, cwd=folder, env=activated, check=True)
     assert all(process.poll() is None for process in programs.values()), screens()
     assert "Traceback" not in screens(), screens()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("kind", KINDS)
@@ -132,7 +126,27 @@ def test_walkthrough_produces_the_documented_output(kind: str, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_readme_links_to_the_walkthrough_which_names_its_required_extra(kind: str) -> None:
-    assert f"(drivers/{kind}/README.md#try-it)" in (ROOT / "README.md").read_text()
+def test_walkthrough_names_its_required_extra(kind: str) -> None:
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     assert (f"pip install -e '.[{kind}]'" in Walkthrough(kind).text) is (kind in extras)
+
+
+def test_every_try_it_section_of_the_manual_is_run() -> None:
+    folders = ("docs", "drivers", "gateway", "clients", "configs", "examples")
+    pages = [*ROOT.glob("*.md"), *(page for folder in folders for page in (ROOT / folder).rglob("*.md"))]
+    sections = [
+        page.relative_to(ROOT).as_posix()
+        for page in pages
+        if "node_modules" not in page.parts
+        for _ in TRY_IT.finditer(page.read_text())
+    ]
+    assert sorted(sections) == [f"drivers/{kind}/README.md" for kind in KINDS]
+    linked = re.findall(r"\(drivers/(\w+)/README.md#try-it\)", (ROOT / "README.md").read_text())
+    assert set(linked) == set(KINDS)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_walkthrough_leaves_the_ports_of_the_gateway_free(kind: str) -> None:
+    for section in (HttpSection, ConsoleSection):
+        port = section.model_fields["listen"].default.rpartition(":")[2]
+        assert not re.search(rf"\b{port}\b", Walkthrough(kind).text)

@@ -105,7 +105,7 @@ class SimulatedLink:
             return
         host = local_address(model.address.host)
         if host is None or model.uses_tls or model.client:
-            expected = "url: http://127.0.0.1:8081, without OAuth, for the simulation"
+            expected = "url: http://127.0.0.1:8070, without OAuth, for the simulation"
             raise ConfigError(f"{name}: found {model.address}, expected {expected}")
         async with asyncio.TaskGroup() as tasks:
             accept = partial(ServerConnection, handler=self, tasks=tasks, clock=self._clock)
