@@ -6,8 +6,6 @@ import gc
 import os
 import signal
 import uuid
-from functools import cache
-from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -18,12 +16,13 @@ from tests.search_path import prefer_system_programs
 
 prefer_system_programs()
 pytest_plugins = [
-    "tests.costs",
+    "tests.harness.tiers",  # first: the others import it
     "tests.fuzz",
     "tests.planted_patients",
     "tests.harness.connections",
     "tests.harness.hangs",
     "tests.harness.peer_count",
+    "tests.harness.reporting",
     "tests.harness.scheduling",
 ]
 # These rigs contain complete tests that are shared by several storage engines.
@@ -52,37 +51,6 @@ def pytest_collection_finish() -> None:
     gc.enable()
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the `--long` option, which `script/test all` passes."""
-    parser.addoption("--long", action="store_true", help="also tests that are marked `long`")
-
-
-@cache
-def _read_text(path: Path) -> str:
-    return path.read_text()
-
-
-def _check_marks(item: pytest.Item) -> None:
-    """Require markers to appear in the test's own file, because `script/test` selects files by their text."""
-    for name in ("interop", "kills", "simulation"):
-        if item.get_closest_marker(name) and f"pytest.mark.{name}" not in _read_text(item.path):
-            raise pytest.UsageError(f"{item.nodeid}: write `pytest.mark.{name}` in its own file")
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Mark the tests in tests/simulation, and deselect long tests unless they are requested or named."""
-    for item in items:
-        if "simulation" in item.path.parts:
-            item.add_marker(pytest.mark.simulation)
-        else:
-            _check_marks(item)
-    if config.getoption("--long") or any("::" in name for name in config.args):
-        return
-    long = [item for item in items if item.get_closest_marker("long")]
-    config.hook.pytest_deselected(items=long)
-    items[:] = [item for item in items if not item.get_closest_marker("long")]
-
-
 def pytest_runtest_setup() -> None:
     """Reset the signal handlers that in-process commands leave behind, which would make the run
     uninterruptible.
@@ -103,6 +71,7 @@ def _gateway_registries(tmp_path_factory):
     folder = tmp_path_factory.mktemp("registries")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("GATEWAY_REGISTRY", str(folder / "shared"))
+        patch.setenv("XDG_STATE_HOME", str(folder / "state"))
         patch.delenv("GATEWAY_STATE", raising=False)
         yield folder
 
@@ -113,4 +82,5 @@ def _private_gateway_registry(_gateway_registries):
     # The `monkeypatch` fixture would make every test's patches outlive its other fixtures.
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("GATEWAY_REGISTRY", str(_gateway_registries / uuid.uuid4().hex))
+        patch.setenv("XDG_STATE_HOME", str(_gateway_registries / uuid.uuid4().hex))
         yield

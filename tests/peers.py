@@ -29,6 +29,7 @@ import msgspec
 import pytest
 
 from gateway.features.demo.ports import free_port
+from tests.harness.tiers import Tier, require_tier, tier_of_program
 from tests.timeouts import Deadline, scaled_timeout
 
 ROOT: Final = Path(__file__).resolve().parent.parent
@@ -47,7 +48,6 @@ class Source(enum.Enum):
     PLUGIN = "apt-get install the plug-in"
     PYPI = "pip install"
     NPM = "script/setup --test installs, with node and npm,"
-    NPM_LONG = "script/test all installs, with node and npm,"
     OWN = "script/setup --test installs, in an environment of its own,"
     FETCHED = "script/setup --test fetches"
     CONDA = "script/test all installs, with micromamba,"
@@ -63,6 +63,15 @@ class Peer(msgspec.Struct, frozen=True):
     package: str
     x86_only: bool = False
 
+    @property
+    def tier(self) -> Tier:
+        """The lowest tier whose tests may use this peer."""
+        if self.source is Source.PYPI:
+            return Tier.BASIC
+        if self.source in {Source.CONDA, Source.BUILT, Source.LIBRARY}:
+            return Tier.LONG
+        return max(Tier.INTEGRATION, tier_of_program(self.look_for))
+
     def find(self) -> str | None:
         """Return the program's path, the module's name or the folder, or None if the peer is missing."""
         if self.source is Source.DEBIAN:
@@ -71,7 +80,7 @@ class Peer(msgspec.Struct, frozen=True):
             )
         if self.source is Source.PLUGIN:
             return self.look_for if Path(self.look_for).is_file() else None
-        if self.source in {Source.NPM, Source.NPM_LONG}:
+        if self.source is Source.NPM:
             folder = ROOT / self.look_for
             return str(folder) if shutil.which("node") and (folder / "node_modules").is_dir() else None
         if self.source is Source.CONDA:
@@ -146,10 +155,10 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "hl7apy": Peer("hl7apy", Source.PYPI, "hl7apy"),
         "nodes7": Peer("tests/drivers/s7/peer", Source.NPM, "nodes7"),
         "hl7-node": Peer("tests/drivers/hl7/peer", Source.NPM, "@medplum/hl7 and node-hl7"),
-        "dcmjs-dimse": Peer("tests/drivers/dicom/peer", Source.NPM_LONG, "dcmjs-dimse"),
+        "dcmjs-dimse": Peer("tests/drivers/dicom/peer", Source.NPM, "dcmjs-dimse"),
         "asyncua": Peer("asyncua", Source.PYPI, "asyncua"),
         "canopen": Peer("canopen", Source.PYPI, "canopen"),
-        "node-opcua": Peer("tests/drivers/opcua/peer", Source.NPM_LONG, "node-opcua"),
+        "node-opcua": Peer("tests/drivers/opcua/peer", Source.NPM, "node-opcua"),
         "open62541": Peer(".built/open62541", Source.LIBRARY, "open62541, with cargo and cmake"),
         "milo": Peer(".built/milo", Source.LIBRARY, "Eclipse Milo, with Maven"),
         "kafka": Peer(".built/kafka", Source.LIBRARY, "Apache Kafka, with Maven"),
@@ -164,10 +173,8 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         ),
         "fhirpy": Peer(".venv-peers", Source.OWN, "fhirpy"),
         "fhir": Peer("tests/drivers/fhir/peer", Source.NPM, "fhir and @medplum/core"),
-        "fhir-repository": Peer(
-            "tests/drivers/fhir/repository_peer", Source.NPM_LONG, "@medplum/fhir-router"
-        ),
-        "fhirpath": Peer("tests/drivers/fhir/fhirpath/peer", Source.NPM_LONG, "fhirpath"),
+        "fhir-repository": Peer("tests/drivers/fhir/repository_peer", Source.NPM, "@medplum/fhir-router"),
+        "fhirpath": Peer("tests/drivers/fhir/fhirpath/peer", Source.NPM, "fhirpath"),
         "jose": Peer("tests/cluster/storage/applications/peer", Source.NPM, "jose and oauth4webapi"),
         "axe-core": Peer("tests/console/peer", Source.NPM, "axe-core"),
         "grpcurl": Peer("grpcurl", Source.CONDA, "grpcurl", x86_only=True),
@@ -207,10 +214,11 @@ def require_x86(subject: str) -> None:
 def require(name: str) -> str:
     """Return the peer's program path, module name or folder.
 
-    If the peer is missing, skip the test, or fail it if `CI` is set. Raises `KeyError` for a name that is not
-    in `PEERS`.
+    If the peer is missing, skip the test, or fail it if `CI` is set. Always fail a test whose tier does not
+    install the peer. Raises `KeyError` for a name that is not in `PEERS`.
     """
     peer = PEERS[name]
+    require_tier(peer.tier, f"the peer {name}")
     if peer.x86_only:
         require_x86(f"peer {name}")
     location = peer.find()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import shutil
 import subprocess
 from collections.abc import Iterable
 from functools import cache
@@ -14,12 +15,9 @@ ROOT = Path(__file__).resolve().parent.parent
 @cache
 def project_files() -> tuple[Path, ...]:
     """Return the project's files: those that git would commit, or all files if this is not a git checkout."""
-    listed = subprocess.run(
-        ["git", "-C", str(ROOT), "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
-        capture_output=True,
-        check=False,
-    )
-    if listed.returncode == 0:
+    command = ["git", "-C", str(ROOT), "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    listed = subprocess.run(command, capture_output=True, check=False) if shutil.which("git") else None
+    if listed is not None and listed.returncode == 0:
         names: Iterable[Path] = (ROOT / name for name in listed.stdout.decode().split("\0") if name)
     else:
         names = (path for path in ROOT.rglob("*") if not any(part.startswith(".") for part in path.parts))

@@ -135,7 +135,7 @@ for name in names:  # a fork of an interpreter that loaded nothing of ours is as
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_pure_packages_load_no_impure_modules() -> None:
     names = [module_name(path) for path in pure_files()]
     assert len(names) > 8

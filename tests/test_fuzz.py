@@ -47,7 +47,7 @@ def pytest_with(folder: Path, *options: str) -> subprocess.CompletedProcess[str]
     )  # fmt: skip
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_fuzz_option_runs_only_properties_with_n_examples(tmp_path: Path) -> None:
     done = pytest_with(tmp_path, "--fuzz", "40")
     assert done.returncode == 0, done.stdout + done.stderr
@@ -55,7 +55,7 @@ def test_fuzz_option_runs_only_properties_with_n_examples(tmp_path: Path) -> Non
     assert "3 passed, 1 deselected" in done.stdout, done.stdout
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_examples_max_lowers_but_never_raises_the_count(tmp_path: Path) -> None:
     done = pytest_with(tmp_path, "--examples-max", "7")
     assert done.stdout.count("max_examples=7") == 2, done.stdout

@@ -33,7 +33,7 @@ def feature_of(module: str) -> str | None:
     return next((package.rpartition(".")[2] for package in SHIPPED_FEATURES if is_in(module, package)), None)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_import_linter_contracts_hold() -> None:
     done = subprocess.run(
         [

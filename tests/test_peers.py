@@ -51,6 +51,7 @@ def test_invalid_configuration_raises_with_the_broker_log(tmp_path: Path) -> Non
         pass
 
 
+@pytest.mark.integration
 def test_missing_peer_skips_locally_and_fails_in_ci(monkeypatch: pytest.MonkeyPatch) -> None:
     nowhere = Peer("no-such-program", Source.DEBIAN, "no-such-package")
     monkeypatch.setattr(peers, "PEERS", {**PEERS, "nowhere": nowhere})
@@ -62,6 +63,7 @@ def test_missing_peer_skips_locally_and_fails_in_ci(monkeypatch: pytest.MonkeyPa
         require("nowhere")
 
 
+@pytest.mark.integration
 def test_an_x86_peer_is_skipped_on_arm64_even_in_ci(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(peers, "PEERS", {"shell": Peer("sh", Source.DEBIAN, "dash", x86_only=True)})
     monkeypatch.setenv("CI", "true")

@@ -1,63 +1,77 @@
-"""`script/test` runs every unit test once, and lists only system packages that exist for the architecture."""
+"""`script/test` reports the result of each part, and installs peers only for the tiers that need them."""
 
 from __future__ import annotations
 
 import os
-import re
+import shutil
 import subprocess
-from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from tests.source_files import ROOT, python_files
+from tests.source_files import ROOT
 
-SCRIPT = (ROOT / "script/test").read_text()
 X86_PACKAGES = {"libc6-i386", "lib32gcc-s1"}
 
 
-def pytest_runs(commands: str, **variables: str) -> list[list[str]]:
-    """Return the arguments of each pytest run that these functions of the script would start."""
-    definitions = re.search(r"^UNIT=.*?^part_drivers\(\).*?$", SCRIPT, re.MULTILINE | re.DOTALL)
-    assert definitions is not None
-    program = f"""{definitions[0]}
-run_pytest() {{ shift; echo "$@"; }}
-in_shares() {{ shift; for arguments in "$@"; do echo $arguments; done; }}
-{commands}"""
-    done = subprocess.run(
-        ["sh", "-eu", "-c", program], cwd=ROOT, env=variables, capture_output=True, text=True, check=True
-    )
-    return [line.split() for line in done.stdout.splitlines()]
+@pytest.fixture
+def checkout(tmp_path: Path) -> Path:
+    """A checkout with the real scripts. Their tools print their arguments, and fail if `FAILING` has them."""
+    tools = [f".venv/bin/{name}" for name in ("python", "ruff", "mypy", "gateway", "lint-imports")]
+    for name in (*tools, "script/setup", "script/test-appliance", ".ci/run"):
+        path = tmp_path / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(f'#!/bin/sh\necho "{path.name} $*"\n[ "$1" != "${{FAILING:-none}}" ]\n')
+        path.chmod(0o755)
+    for name in ("script/test", ".ci/run"):
+        shutil.copy(ROOT / name, tmp_path / name)
+    return tmp_path
 
 
-def count_runs(runs: list[list[str]]) -> dict[str, int]:
-    """Return how many of the runs collect each test file."""
-    names = [path.relative_to(ROOT).as_posix() for path in python_files("tests", "drivers")]
-    counts = Counter({name: 0 for name in names if "/test_" in name})
-    for arguments in runs:
-        named = tuple(f"{argument}/" for argument in arguments if argument.startswith("tests"))
-        ignored = tuple(
-            f"{argument.partition('=')[2]}/" for argument in arguments if argument.startswith("--ignore=")
-        )
-        assert [path for path in named + ignored if not (ROOT / path).exists()] == []
-        counts.update(
-            name for name in list(counts) if f"{name}/".startswith(named) and not name.startswith(ignored)
-        )
-    return counts
+def run(checkout: Path, command: str, **variables: str) -> tuple[int, str]:
+    env = {"PATH": os.defpath, **variables}
+    done = subprocess.run(command.split(), cwd=checkout, env=env, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout + done.stderr
 
 
-def test_every_test_file_belongs_to_exactly_one_shard() -> None:
-    counts = count_runs(pytest_runs("part_unit; part_drivers"))
-    assert len(counts) > 1000
-    assert {name: count for name, count in counts.items() if count != 1} == {}
+@pytest.mark.parametrize(
+    ("arguments", "setup", "selection"),
+    [
+        ("", "--test --no-peers", "--tier=basic --examples-max=15\n"),
+        ("quick script", "--test --no-peers", "tests/test_*.py script\n"),
+        ("drivers", "--test --no-peers", " tests/drivers\n"),
+        ("integration", "--test", "--tier=integration --examples-max=15\n"),
+        ("kills", "--test", "--tier=integration --examples-max=15 -m kills\n"),
+        ("long", "--test", "--tier=long\n"),
+        ("all tests", "--test", "--tier=basic --tier=integration --tier=long\n"),
+    ],
+)
+def test_arguments_select_tests_and_peers(checkout: Path, arguments: str, setup: str, selection: str) -> None:
+    code, output = run(checkout, f"script/test {arguments}")
+    assert code == 0, output
+    assert f"setup {setup}\n" in output
+    assert selection in output
 
 
-def test_quick_runs_the_central_tests_once_and_adds_the_named_folders() -> None:
-    counts = count_runs(pytest_runs("part_unit", QUICK="yes", QUICK_PATHS="tests/fleet"))
-    assert max(counts.values()) == 1
-    folders = {name.split("/")[1] for name, count in counts.items() if count}
-    assert {"pipeline", "fleet", "test_architecture.py"} <= folders
-    assert "cluster" not in folders
+def test_failed_and_skipped_parts_are_reported_and_stop_no_other(checkout: Path) -> None:
+    code, output = run(checkout, "script/test ruff proto mypy unit", FAILING="check")
+    assert code == 1
+    assert "== ruff FAILED" in output
+    assert "== proto skipped" in output
+    assert output.endswith("parts: 2 passed, 1 failed, 1 skipped\n")
+
+
+def test_ci_runs_both_tiers_and_fails_for_a_missing_tool(checkout: Path) -> None:
+    code, output = run(checkout, ".ci/run", FAILING="-m")
+    assert code == 1
+    assert "parts: 6 passed, 1 failed" in output
+    assert "== proto FAILED" in output
+
+
+def test_unknown_part_is_rejected(checkout: Path) -> None:
+    code, output = run(checkout, "script/test units")
+    assert code == 2
+    assert output.startswith("test: unknown part units")
 
 
 @pytest.mark.parametrize(("machine", "expected"), [("x86_64", X86_PACKAGES), ("aarch64", set())])
@@ -74,5 +88,5 @@ def test_x86_packages_are_listed_only_on_x86(tmp_path: Path, machine: str, expec
 
     ordinary, everything = listed(), listed("all")
     assert "mosquitto" in ordinary
-    assert {"maven", "caddy"} <= everything - ordinary
+    assert {"maven", "qemu-system-arm"} <= everything - ordinary
     assert everything & X86_PACKAGES == expected

@@ -15,7 +15,7 @@ from gateway.aio.tls import verifying_context
 from gateway.api.server_tls import ServerTls
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_rsa_certificate_replaces_a_generated_one_with_another_key_type(tmp_path):
     key = rsa.generate_private_key(65537, 2048)
     name, now = x509.Name.from_rfc4514_string("CN=localhost"), datetime.datetime.now(datetime.UTC)

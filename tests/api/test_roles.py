@@ -189,7 +189,7 @@ asyncio.run(main(pathlib.Path(sys.argv[1])))
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_monitoring_imports_neither_features_nor_the_management_api(tmp_path: Path) -> None:
     config = tmp_path / "gateway.yaml"
     config.write_text(SITE)

@@ -10,7 +10,7 @@ pytest.importorskip("cantools")
 PLAN = Plan(window_s=1.0, settle_s=0.0)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_both_parts_are_measured_and_correct():
     figures = can_signals.measure_decoding(PLAN)
     assert figures.wrong == 0
@@ -18,7 +18,7 @@ def test_both_parts_are_measured_and_correct():
     assert all(figure > 0 for figure in figures.extra.values())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_wrong_value_is_counted(monkeypatch):
     def read(text, file):
         return read_dbc(text.replace("(0.125,0)", "(0.25,0)"), file)

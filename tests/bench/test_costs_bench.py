@@ -28,7 +28,6 @@ def test_parts_cover_every_driver_and_service(tmp_path):
     assert missing == ["cache"]  # measured separately, because a cluster member has no cache
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_service_in_a_separate_process_is_counted(tmp_path):
     figures = costs.measure_costs(tmp_path / "costs", PLAN, ["Modbus", "console"]).extra
@@ -36,7 +35,6 @@ def test_service_in_a_separate_process_is_counted(tmp_path):
     assert figures["console mb"] > figures["Modbus mb"] + 20
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_gateway_without_its_broker_gives_no_figure(tmp_path, monkeypatch):
     monkeypatch.setattr(costs, "BROKER_PORT", 0)

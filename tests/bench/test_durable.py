@@ -14,7 +14,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_replay_delivers_everything_and_counts_wrong_values(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

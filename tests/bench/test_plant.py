@@ -60,7 +60,7 @@ def values(reply: bytes) -> list[int]:
     return list(struct.unpack(f">{reply[1] // 2}H", reply[2:]))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_each_read_follows_the_formula(running: tuple[Plant, Mode]) -> None:
     load, mode = running
     with socket.create_connection(("127.0.0.1", load.ports[1]), timeout=scaled_timeout(5)) as link:

@@ -11,7 +11,6 @@ from bench.serial_line import measure_serial_line
 from tests.timeouts import scaled_timeout
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_live_meters_keep_their_period_and_writes_have_priority(tmp_path: Path) -> None:
     figures = measure_serial_line(tmp_path, Plan(window_s=3, settle_s=0))

@@ -10,7 +10,7 @@ from bench import translation
 from bench.rows import Plan
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_every_part_is_measured_and_correct(tmp_path: Path) -> None:
     figures = translation.measure_translation(tmp_path, Plan(window_s=1.0, settle_s=0.0))
     assert figures.wrong == 0

@@ -8,7 +8,7 @@ from bench.rows import Plan
 PLAN = Plan(window_s=0.4, settle_s=0.0)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_both_implementations_are_measured_and_agree():
     figures = windows.measure_windows(PLAN)
     assert figures.wrong == 0
@@ -16,7 +16,7 @@ def test_both_implementations_are_measured_and_agree():
     assert len(figures.lines) == 1
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_wrong_value_is_counted(monkeypatch):
     monkeypatch.setattr(windows, "SPANS_S", (600, 900))  # the object-based windows also end after ten minutes
     monkeypatch.setattr(windows, "FUNCTIONS", ("max", "min", "mean", "count", "total"))

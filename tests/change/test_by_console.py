@@ -29,7 +29,7 @@ from tests.system.process import Gateway
 from tests.system.waiting import until
 from tests.timeouts import scaled_timeout, slowness
 
-pytestmark = [pytest.mark.long, pytest.mark.interop]
+pytestmark = pytest.mark.interop
 
 
 def apply(api: ApiClient, configuration: dict[str, Any], **options: Any) -> Any:

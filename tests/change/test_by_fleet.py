@@ -20,7 +20,7 @@ from tests.fleet.repositories import SignedRepository
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import Plant
 
-pytestmark = [pytest.mark.long, pytest.mark.interop]
+pytestmark = pytest.mark.interop
 
 
 def speed_up_probation(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -21,7 +21,7 @@ from tests.system.plant import Plant
 from tests.system.waiting import until
 from tests.timeouts import slowness
 
-pytestmark = [pytest.mark.long, pytest.mark.interop]
+pytestmark = pytest.mark.interop
 
 
 def test_command_commits_or_rolls_back(plant: Plant, make_gateway: Any, tmp_path: Path) -> None:  # noqa: F811

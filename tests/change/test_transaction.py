@@ -239,7 +239,7 @@ def test_manual_edit_cancels_the_rollback_of_an_offline_change(tmp_path: Path) -
     assert (record.files.pending(), (tmp_path / "gateway.yaml").read_bytes()) == (None, b"broken")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("ending", ["keep", "roll back", "failed start"])
 def test_a_power_cut_at_any_step_leaves_all_old_or_all_new_files(tmp_path: Path, ending: str) -> None:
     names = ("gateway.yaml", "more.yaml")

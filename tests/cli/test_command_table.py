@@ -121,7 +121,7 @@ def test_a_hook_adds_to_a_command_and_one_that_raises_is_reported(tmp_path):
     assert result.stderr == "warning: feature greeter failed: ValueError: no remark\n"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("words", [["documents", "list"], ["journal", "replay", "x"], ["patients"]])
 def test_command_of_a_missing_feature_reports_it(tmp_path, words):
     project = project_without(tmp_path / "project", "gateway/features/documents")

@@ -146,7 +146,6 @@ def test_watch_prints_lines(site, capsys, monkeypatch, page, key):
     assert key in json.loads(capsys.readouterr().out.splitlines()[0])
 
 
-@pytest.mark.long
 def test_slow_commands(site, tmp_path):
     assert any(row["name"] == "abb-b23" for row in records("maps", "--config", DEMO))
     assert records("maps", "oru-r01-to-observation", "--config", DEMO)[0]["sources"]
@@ -183,7 +182,6 @@ def simulated(protocol):
             process.kill()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("protocol", "example", "words"),
     [("dnp3", "waterworks", "--remote 21 integrity"), ("iec104", "substation", "interrogate")],
@@ -195,7 +193,6 @@ def test_probes_of_stations(protocol, example, words):
     assert all(isinstance(value["value"], int | float) for value in values)
 
 
-@pytest.mark.long
 def test_opcua_probe(tmp_path):
     (tmp_path / "gateway.yaml").write_text(
         "version: 1\ngateway: {name: g}\n"
@@ -218,7 +215,6 @@ def test_opcua_probe(tmp_path):
     assert (written["status"], read["value"], read["status"]) == ("Good", 7.5, "Good")
 
 
-@pytest.mark.long
 def test_rtos_probe():
     kinds = {"info": "info", "agent": "agent", "tasks": "task", "memory": "heap", "jobs": "job"}
     kinds |= {"points": "point", "log": "log", "events": "lost", "images": "image", "selftest": "check"}
@@ -228,7 +224,6 @@ def test_rtos_probe():
             assert {kind, "done"} <= set(by_kind("rtos", "--host", address, action))
 
 
-@pytest.mark.long
 def test_hl7_and_fhir_probes(tmp_path):
     (tmp_path / "a.hl7").write_text("MSH|^~\\&|L||G||20260131080000||ORU^R01|17|P|2.5\r")
     with simulated("hl7") as address:

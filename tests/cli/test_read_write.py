@@ -254,7 +254,6 @@ SCRIPTS = {
 }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("shell", SCRIPTS)
 def test_shells_complete_a_tag(site, shell, tmp_path):
     if not shutil.which(shell):

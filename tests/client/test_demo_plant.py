@@ -29,7 +29,7 @@ def numbers(part: Boiler | Tank | Meter) -> list[float]:
     return [float(number) for number in values]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @settings(max_examples=10, deadline=None)
 @given(
     seed=st.integers(0, 2**32),
@@ -152,7 +152,7 @@ def test_the_pump_starts_high_stops_low_and_counts_its_hours() -> None:
     assert tank.pump_s > initial_s
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_meter_shows_the_pump_inrush() -> None:
     plant = Plant()
     plant.tank.level_m, plant.tank.valve = 1.29, 1.0
@@ -171,7 +171,7 @@ def test_meter_shows_the_pump_inrush() -> None:
     assert before + 1.0 < plant.meter.energy_kwh < before + 6.0
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_values_stay_plausible_for_three_hours_without_input() -> None:
     plant = Plant()
     plant.step(3 * 3600.0, make_noise(11))

@@ -22,7 +22,6 @@ def test_sdk_passes_the_conformance_cases(storage: Storage, language: str, tmp_p
     assert outcomes == [{"case": name, "fault": ""} for name in (*CASES, *TAGS)]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_first_readme_example_runs(storage: Storage, language: str, tmp_path: Path) -> None:
     lines = run(*first_program(language, storage, tmp_path)).splitlines()

@@ -20,7 +20,7 @@ from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.storage_process import Storage
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(1800)]
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
@@ -30,7 +30,11 @@ def test_an_sdk_keeps_its_leases_and_timeouts(storage: Storage, language: str, t
 
 @pytest.fixture(
     scope="module",
-    params=["own", *(pytest.param(engine, marks=pytest.mark.interop) for engine in ("etcd", "nats"))],
+    params=[
+        "own",
+        pytest.param("etcd", marks=pytest.mark.interop),
+        pytest.param("nats", marks=[pytest.mark.interop, pytest.mark.long]),
+    ],
 )
 def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     folder = tmp_path_factory.mktemp(request.param)

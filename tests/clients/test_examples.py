@@ -70,7 +70,6 @@ class Program:
         process.wait()
 
 
-@pytest.mark.long
 def test_a_vision_station_finds_what_failed_on_line_3_yesterday(storage: Storage, tmp_path: Path) -> None:
     secret = add_application(storage, "vision", "--may", "read,write pictures/*")
     station = Program("vision_station.py", storage, secret, tmp_path)
@@ -95,7 +94,6 @@ def test_a_vision_station_finds_what_failed_on_line_3_yesterday(storage: Storage
     assert (tmp_path / listed.split()[-1]).read_bytes() == contents["wanted.png"]
 
 
-@pytest.mark.long
 def test_machine_receives_the_recipes_that_the_mes_releases(storage: Storage, tmp_path: Path) -> None:
     released = Program(
         "release_recipe.py",

@@ -351,7 +351,7 @@ def test_invalid_client_options_are_rejected(addresses: Any, options: Any, says:
         eg.AsyncClient(*addresses, **options)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_port_is_optional() -> None:
     addresses = ["gw1", "10.0.0.11", "10.0.0.11:1", "::1", "[::1]", "[::1]:1", "fd00::1:7410"]
     assert [address_of(text) for text in addresses] == [

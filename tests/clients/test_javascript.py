@@ -21,6 +21,6 @@ def test_malformed_message_pack_is_rejected() -> None:
     run(node(), FOLDER / "test/malformed.mjs")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_typescript_programs_pass_type_checking() -> None:
     run(node(), FOLDER / "node_modules/typescript/bin/tsc", "-p", FOLDER / "test/tsconfig.json")

@@ -9,7 +9,7 @@ import pytest
 from tests.clients.failing_site import Site, run_conformance
 from tests.clients.sdk_rig import LANGUAGES, runner
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("language", LANGUAGES)

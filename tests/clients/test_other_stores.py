@@ -15,7 +15,7 @@ from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.engines.s3_store import garage, storage_section
 
-pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(900)]
 
 
 class StoreSite(Site):
@@ -41,7 +41,7 @@ class StoreSite(Site):
 
 @pytest.mark.parametrize(
     ("new_servers", "section_of"),
-    [(EtcdMembers, etcd_section), (NatsServers, nats_section)],
+    [(EtcdMembers, etcd_section), pytest.param(NatsServers, nats_section, marks=pytest.mark.long)],
     ids=["etcd", "nats"],
 )
 def test_programs_are_unaffected_by_the_store_engine_and_its_failures(
@@ -55,6 +55,7 @@ def test_programs_are_unaffected_by_the_store_engine_and_its_failures(
             site.stop()
 
 
+@pytest.mark.long
 def test_programs_work_with_objects_in_an_s3_store(tmp_path: Path) -> None:
     folder = tmp_path / "store"
     folder.mkdir()

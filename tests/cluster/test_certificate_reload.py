@@ -20,7 +20,7 @@ from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import LOOPBACK, until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.long, pytest.mark.kills]
+pytestmark = pytest.mark.kills
 
 
 def install(gateway, authority, name):

@@ -13,7 +13,6 @@ from tests.cluster.members import Members
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
 
 
-@pytest.mark.long
 def test_values_of_all_sizes_and_restore_from_a_disk_snapshot(tmp_path: Path) -> None:
     members = Members(tmp_path, 1)
     file, snapshot = tmp_path / "value", tmp_path / "store.snapshot"

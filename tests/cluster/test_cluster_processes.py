@@ -19,7 +19,6 @@ from tests.system.waiting import Background, until
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(240)]
 
 
-@pytest.mark.long
 def test_no_acknowledged_write_is_lost_under_kills_freezes_and_partitions(
     tmp_path: Path, background: Background
 ) -> None:
@@ -81,7 +80,6 @@ def new_leader(members: Members) -> int | None:
     return leader if leader and members.view(leader).get("state") == "leader" else None
 
 
-@pytest.mark.long
 def test_leader_with_a_full_disk_steps_down_and_later_catches_up(
     tmp_path: Path, background: Background, small_disk: Path
 ) -> None:

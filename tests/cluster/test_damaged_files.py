@@ -66,7 +66,7 @@ async def cluster_with_file(folder, count):
             await client.close()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_without_an_intact_copy_a_read_fails_and_the_file_is_accepted_again(tmp_path, is_deleted):
     async def scenario():
@@ -88,7 +88,7 @@ def test_without_an_intact_copy_a_read_fails_and_the_file_is_accepted_again(tmp_
     asyncio.run(scenario())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_damaged_file_is_replaced_from_another_member(tmp_path):
     async def scenario():
         async with cluster_with_file(tmp_path, 3) as (members, client):

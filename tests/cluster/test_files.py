@@ -17,7 +17,7 @@ from tests.cluster.members import Members
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import ROOT, until
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(300)]
 KEY = "manual/press.pdf"
 MEGABYTES = 24
 

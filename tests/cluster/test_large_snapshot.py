@@ -38,7 +38,7 @@ def test_a_second_member_joins_a_restored_one(tmp_path: Path, algorithm: str) ->
     asyncio.run(run())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
 def test_an_old_member_joins_a_restored_majority(tmp_path: Path, algorithm: str) -> None:
     async def run() -> None:
@@ -57,7 +57,7 @@ def test_an_old_member_joins_a_restored_majority(tmp_path: Path, algorithm: str)
     asyncio.run(run())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
 def test_member_that_was_offline_catches_up(tmp_path: Path, algorithm: str) -> None:
     async def run() -> None:

@@ -20,7 +20,6 @@ from tests.system.waiting import Background, until
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(120)]
 
 
-@pytest.mark.long
 def test_command_is_executed_once_across_leader_changes(tmp_path: Path, background: Background) -> None:
     require("paho")
     plant = Plant(background)
@@ -50,7 +49,6 @@ def test_command_is_executed_once_across_leader_changes(tmp_path: Path, backgrou
     no_tracebacks(members.gateways.values())
 
 
-@pytest.mark.long
 def test_leadership_is_transferred_in_the_console(tmp_path: Path) -> None:
     """A faster test without a cluster is in tests/console/test_system_pages.py."""
     members = Members(tmp_path)

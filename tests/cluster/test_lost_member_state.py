@@ -93,7 +93,7 @@ def test_two_members_with_lost_disks_do_not_start_a_new_cluster(tmp_path: Path) 
     asyncio.run(go())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_restored_copy_waits_for_the_only_member_that_knows_it_is_stale(tmp_path: Path) -> None:
     """The copy and the write happen while the third member is down, so only the stopped leader
     knows of them.
@@ -122,7 +122,7 @@ def test_restored_copy_waits_for_the_only_member_that_knows_it_is_stale(tmp_path
     asyncio.run(go())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("algorithm", ["paxos", "zab", "raft", "pbft"])
 def test_all_members_restart_from_copies_of_their_current_state(tmp_path: Path, algorithm: str) -> None:
     """As after a move to larger disks: no state was lost."""
@@ -165,7 +165,7 @@ def test_number_of_a_removed_member_cannot_be_reused(tmp_path: Path) -> None:
     asyncio.run(go())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("writes", [0, 3], ids=["a new copy", "an old copy"])
 def test_one_of_two_instances_of_the_same_member_is_rejected(tmp_path: Path, writes: int) -> None:
     """A copy that lacks a record is rejected by members that saw it, and waits.

@@ -82,7 +82,7 @@ def current_error(members: InProcessCluster, number: int, now_ns: int) -> str:
     return members.running[number].health.local_error(now_ns)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_only_running_members_count_as_spare(tmp_path: Path) -> None:
     async def go() -> None:
         async with InProcessCluster(tmp_path) as members:

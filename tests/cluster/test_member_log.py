@@ -104,7 +104,7 @@ def test_log_truncated_anywhere_keeps_earlier_records_and_accepts_writes() -> No
     assert seen == set(range(len(written) + 1))  # all records remain if only preallocated space is missing
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_every_flipped_bit_is_detected_or_in_the_last_write() -> None:
     """Corruption before a later sync is reported as a loss, and never yields a different record."""
     disk, written = filled_disk(4)

@@ -17,7 +17,6 @@ from tests.system.waiting import LOOPBACK, until
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
 
 
-@pytest.mark.long
 def test_member_joins_by_reload_leader_stops_and_member_leaves(tmp_path: Path) -> None:
     members = Members(tmp_path)
     try:

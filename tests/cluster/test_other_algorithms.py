@@ -12,7 +12,7 @@ from tests.cluster.members import Members
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(120)]  # each test starts a cluster
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]  # each test starts a cluster
 
 
 @pytest.mark.parametrize("algorithm", ["paxos", "zab"])

@@ -19,7 +19,6 @@ from tests.system.waiting import Background, until
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(240)]
 
 
-@pytest.mark.long
 def test_four_members_survive_the_leader_and_clients_verify_responses(
     tmp_path: Path,
 ) -> None:
@@ -93,7 +92,6 @@ def test_seven_members_survive_two_failures_and_then_two_others(
     no_tracebacks(members.gateways.values())
 
 
-@pytest.mark.long
 def test_member_with_a_lost_disk_is_replaced_and_leadership_is_transferred(tmp_path: Path) -> None:
     """A quorum of operators must request the removal, each on their own gateway."""
     members = PbftMembers(tmp_path)

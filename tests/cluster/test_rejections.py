@@ -185,7 +185,7 @@ def test_corrupt_or_older_snapshots_are_not_installed(tmp_path: Path, certificat
     check_store_unchanged(tmp_path, certificates, act)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_invalid_client_requests_get_a_reason(tmp_path: Path, certificates: Certificates) -> None:
     async def go() -> None:
         async with running_member(tmp_path, certificates) as member:

@@ -20,7 +20,7 @@ ALGORITHMS = ["raft", *(pytest.param(name, marks=pytest.mark.long) for name in (
 
 
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
-@pytest.mark.parametrize("is_second_restore", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("is_second_restore", [False, True])
 def test_a_restored_majority_forms_the_cluster_and_the_old_member_can_join(
     tmp_path: Path, algorithm: str, is_second_restore: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -47,7 +47,7 @@ def test_a_restored_majority_forms_the_cluster_and_the_old_member_can_join(
     asyncio.run(run())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_one_restored_member_is_out_until_the_others_are_restored_too(tmp_path: Path, algorithm: str) -> None:
     async def run() -> None:
@@ -71,7 +71,7 @@ def test_one_restored_member_is_out_until_the_others_are_restored_too(tmp_path: 
     asyncio.run(run())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_an_old_member_that_the_new_configuration_omits_learns_that_it_is_out(tmp_path: Path) -> None:
     async def run() -> None:
         async with InProcessCluster(tmp_path) as members:
@@ -86,7 +86,7 @@ def test_an_old_member_that_the_new_configuration_omits_learns_that_it_is_out(tm
     asyncio.run(run())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_one_of_two_old_members_joins_while_the_other_still_runs(tmp_path: Path) -> None:
     async def run() -> None:
         async with InProcessCluster(tmp_path, count=5) as members:
@@ -102,7 +102,7 @@ def test_one_of_two_old_members_joins_while_the_other_still_runs(tmp_path: Path)
     asyncio.run(run())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_restored_copies_at_other_addresses_do_not_oust_a_healthy_cluster(tmp_path: Path) -> None:
     async def run() -> None:
         (tmp_path / "lab").mkdir()

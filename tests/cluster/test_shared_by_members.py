@@ -16,7 +16,7 @@ from tests.system.process import no_tracebacks
 from tests.system.remote_peers import TOPIC, Cloud
 from tests.system.waiting import Background, until
 
-pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(240)]
 
 
 def shared_config(plant: Plant, port: int) -> dict[str, Any]:

@@ -18,7 +18,7 @@ from gateway.disk.filesystem import RealFileSystem
 from tests.cluster.in_process_cluster import NAME, InProcessCluster
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
 def test_store_is_recovered_from_one_disk(tmp_path: Path, algorithm: str) -> None:
     async def go() -> int:

@@ -30,7 +30,6 @@ def test_change_is_formatted_as_one_line(change: ChangeView, said: str) -> None:
     assert format_change(change) == said
 
 
-@pytest.mark.long
 @pytest.mark.kills
 @pytest.mark.timeout(120)
 def test_every_change_is_printed_once_although_the_gateway_is_killed(tmp_path: Path) -> None:

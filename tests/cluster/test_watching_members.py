@@ -24,7 +24,6 @@ PREFIX = b"recipe/"
 SEEN = 100  # writes before each fault and after the last
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
 def test_watch_continues_on_another_member_when_its_member_is_killed(tmp_path: Path, algorithm: str) -> None:
     times = {"heartbeat": "100ms", "election": "600ms"}

@@ -137,7 +137,7 @@ def test_included_files_extend_a_list(tmp_path):
         assert load(tmp_path, few_kinds()).section(tuple) == ("a", "b")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_schema_includes_the_section_despite_a_model_name_clash(tmp_path):
     before = schema(few_kinds())
     with load_greeting_feature(tmp_path):

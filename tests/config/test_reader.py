@@ -91,7 +91,7 @@ def test_every_key_and_value_has_a_position() -> None:
     assert str(position_of(node, ("b", 1, "missing"))) == "f.yaml:4:5"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_both_parsers_of_pyyaml_give_the_same_tree(monkeypatch: pytest.MonkeyPatch) -> None:
     samples = list(Path(__file__).parents[2].glob("configs/**/*.yaml"))
     samples += Path(__file__).parents[1].glob("cases/config/*/gateway.yaml")

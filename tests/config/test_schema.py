@@ -22,7 +22,7 @@ def test_schema_in_the_repository_is_up_to_date() -> None:
     assert (CONFIGS / "gateway.schema.json").read_text() == schema_text(kinds()), "run `gateway schema`"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_schema_is_deterministic() -> None:
     assert schema_text(kinds()) == schema_text(kinds())
 

@@ -24,7 +24,7 @@ def test_every_reference_resolves() -> None:
     assert references == {f"#/$defs/{name}" for name in schema["$defs"]}
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_the_schema_is_a_valid_schema() -> None:
     Draft202012Validator.check_schema(full_schema())
 

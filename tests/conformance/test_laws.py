@@ -60,14 +60,14 @@ def laws_of(name):
     return applicable_laws(ROOT / folder / "quality.yaml", section)
 
 
-# The ordinary run has time for one polled and one event-driven protocol. The laws of the others are `long`.
-ORDINARY = ("modbus", "iec104")
+# The basic tier has one polled and one event-driven protocol.
+BASIC = ("modbus", "iec104")
 
 
 @pytest.mark.parametrize(
     ("name", "law"),
     [
-        pytest.param(name, law, marks=() if name in ORDINARY else pytest.mark.long)
+        pytest.param(name, law, marks=() if name in BASIC else pytest.mark.integration)
         for name in SUBJECTS
         for law in laws_of(name)
     ],

@@ -35,9 +35,9 @@ def no_administrator(console: Console) -> Iterator[Callable[[], None]]:
     users.path.write_bytes(before)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
-    ("scheme", "rules"), [pytest.param("light", None, marks=pytest.mark.long), ("dark", ["color-contrast"])]
+    ("scheme", "rules"),
+    [pytest.param("light", None, marks=pytest.mark.integration), ("dark", ["color-contrast"])],
 )
 def test_main_and_login_pages_have_no_accessibility_violations(
     open_page: Callable[..., Any],

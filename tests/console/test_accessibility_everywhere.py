@@ -12,7 +12,7 @@ from tests.dead_port import dead_port
 from tests.peers import require
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 DESKTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
 NAMES = {"link": "plc", "device": "oven", "tag": "sp", "name": "Hall"}
 WIDGETS = [

@@ -47,7 +47,6 @@ def console(storage: Storage) -> Iterator[Console]:
     assert "Traceback" not in started_console.log, started_console.log
 
 
-@pytest.mark.long
 def test_application_is_added_edited_and_revoked(
     open_page: Callable[..., Any], storage: Storage, console: Console
 ) -> None:
@@ -99,6 +98,5 @@ def test_application_is_added_edited_and_revoked(
     assert actions == ["add-application", "add-application", "change-application", "revoke-application"]
 
 
-@pytest.mark.long
 def test_page_requires_administrator_role(open_page: Callable[..., Any]) -> None:
     assert "requires the role administrator" in open_page("vera", "system/applications").inner_text("main")

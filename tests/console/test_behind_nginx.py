@@ -9,7 +9,7 @@ import pytest
 from tests.console.console_process import PASSWORD
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 TABS = 9
 
 

@@ -11,7 +11,7 @@ from tests.console.console_process import Console, start_site
 from tests.console.page_rig import WITHIN_MS
 from tests.system.plant import Plant
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 NOTICE = "text=The browser blocks the horn"
 # The autoplay policy of a browser under test differs from that of an operator's browser.
 BLOCK_SOUND = """

@@ -112,7 +112,6 @@ def test_another_name_for_the_running_links_host_opens_no_second_connection(erik
     erik("DELETE", f"browse/{view['id']}")
 
 
-@pytest.mark.long
 def test_own_connection_is_closed_by_a_reload(console, erik):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         link = {"driver": "modbus", "host": f"127.0.0.1:{listener.getsockname()[1]}", "timeout": "10ms"}
@@ -152,7 +151,6 @@ def check_accessibility(page):
     assert page.evaluate(FIND, None) == []
 
 
-@pytest.mark.long
 def test_value_is_picked_and_named_with_the_keyboard(open_page, erik, meter):
     page = open_page("erik", "devices/meter/browse", bypass_csp=True)
     page.locator("[data-node='hr:0'] .cell").first.focus()
@@ -179,7 +177,6 @@ def test_value_is_picked_and_named_with_the_keyboard(open_page, erik, meter):
     assert page.input_value("#browse-picks [name=name]") == "hr10-2"
 
 
-@pytest.mark.long
 def test_page_changes_to_the_running_link_after_apply(open_page, console, erik, meter):
     main = console.gateway.config_dir / "gateway.yaml"
     original = main.read_text()
@@ -201,7 +198,6 @@ def test_page_changes_to_the_running_link_after_apply(open_page, console, erik, 
         console.gateway.reload()
 
 
-@pytest.mark.long
 def test_values_of_a_lost_device_are_struck_through(open_page, erik):
     require("pymodbus")
     with pymodbus_server(unit=1, bits=[[True] * 16, [False] * 16], words=[[7] * 20, [0]]) as port:
@@ -212,7 +208,6 @@ def test_values_of_a_lost_device_are_struck_through(open_page, erik):
     assert page.is_visible("#browse-failure #browse-settings")
 
 
-@pytest.mark.long
 def test_register_list_and_map(open_page, erik, meter):
     page = open_page("erik", "devices/meter/browse", viewport={"width": 390, "height": 800})
     page.wait_for_selector(".cell")
@@ -234,7 +229,6 @@ def test_register_list_and_map(open_page, erik, meter):
     assert "energy-total" in drafted_tags(erik, "meter")
 
 
-@pytest.mark.long
 def test_variables_are_ticked_in_a_tree(open_page, erik):
     async def start(stack):
         server = await stack.enter_async_context(machine())
@@ -265,7 +259,6 @@ def test_variables_are_ticked_in_a_tree(open_page, erik):
         background.close()
 
 
-@pytest.mark.long
 def test_field_of_a_live_message_is_ticked(open_page, erik, tmp_path):
     def publish(topic, payload, *options):
         address = ("-h", "127.0.0.1", "-p", str(broker.port))

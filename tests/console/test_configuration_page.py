@@ -86,7 +86,6 @@ def timeout_ms(seconds: float) -> float:
     return scaled_timeout(seconds) * 1000
 
 
-@pytest.mark.long
 def test_error_is_shown_at_its_line(open_page: Callable[..., Any], oven: Path) -> None:
     page = open_oven(open_page("erik", "configuration"))
     type_after(page, "unit: 1", "\nlnk: plc")
@@ -110,7 +109,6 @@ def test_error_is_shown_at_its_line(open_page: Callable[..., Any], oven: Path) -
     assert oven.read_text() == OVEN
 
 
-@pytest.mark.long
 def test_draft_survives_closed_tab_logout_and_manual_edit(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
@@ -133,7 +131,6 @@ def test_draft_survives_closed_tab_logout_and_manual_edit(
     assert oven.read_text() == by_hand
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("path", ["config", "config/draft"])
 def test_draft_is_opened_after_gateway_was_unavailable_at_page_load(
     open_page: Callable[..., Any], console: Console, path: str
@@ -155,7 +152,6 @@ def test_draft_is_opened_after_gateway_was_unavailable_at_page_load(
     erik("DELETE", "config/draft")
 
 
-@pytest.mark.long
 def test_confirmed_change_is_kept_with_its_comments(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
@@ -171,7 +167,6 @@ def test_confirmed_change_is_kept_with_its_comments(
     tags.wait_for_selector("text=r2", timeout=timeout_ms(15))
 
 
-@pytest.mark.long
 def test_editor_reports_read_only_configuration(open_page: Callable[..., Any]) -> None:
     """The detection itself is tested in tests/api/management, because root can write everywhere."""
     page = open_page("erik", "you")
@@ -211,7 +206,6 @@ def test_only_a_new_connection_confirms(console: Console, oven: Path) -> None:
     assert oven.read_text().endswith("# new\n")
 
 
-@pytest.mark.long
 def test_second_concurrent_editor_merges_changes_and_resolves_conflict(
     open_page: Callable[..., Any], oven: Path
 ) -> None:
@@ -250,7 +244,6 @@ def test_second_concurrent_editor_merges_changes_and_resolves_conflict(
     )
 
 
-@pytest.mark.long
 def test_unconfirmed_change_rolls_back_after_connection_loss(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
@@ -285,7 +278,6 @@ def test_killed_gateway_starts_with_previous_configuration(
     assert reopened.locator(".cm-line", has_text="unit: 10").count() == 1  # the user's draft is still there
 
 
-@pytest.mark.long
 def test_discovered_devices_open_in_editor(
     open_page: Callable[..., Any], console: Console, plant: Plant, oven: Path
 ) -> None:
@@ -307,7 +299,6 @@ def test_discovered_devices_open_in_editor(
         page.click("#undo-file")
 
 
-@pytest.mark.long
 def test_list_is_imported_and_invalid_requests_are_rejected_immediately(console: Console) -> None:
     erik = ApiClient(console, "erik")
     table = b"Name;Host;Slave;Address;Type\nspeed;10.0.0.3;4;40001;UINT16\n"
@@ -337,7 +328,6 @@ def test_list_is_imported_and_invalid_requests_are_rejected_immediately(console:
     assert erik("POST", "import?format=csv&file=x.csv").json["field"] == "file"
 
 
-@pytest.mark.long
 def test_opcua_server_is_imported(console: Console, tmp_path: Path) -> None:
     """The import tool opens its own connection, which needs a folder for its certificate."""
     (tmp_path / "gateway.yaml").write_text(
@@ -364,7 +354,6 @@ def test_opcua_server_is_imported(console: Console, tmp_path: Path) -> None:
             server.terminate()
 
 
-@pytest.mark.long
 def test_a_scan_can_be_stopped(console: Console, plant: Plant) -> None:
     erik = ApiClient(console, "erik")
     plant.is_silent = True
@@ -382,7 +371,6 @@ def test_a_scan_can_be_stopped(console: Console, plant: Plant) -> None:
         plant.is_silent = False
 
 
-@pytest.mark.long
 def test_pasted_registers_and_documents_are_translated(open_page: Callable[..., Any]) -> None:
     page = open_page("erik", "translation?tag=oven/count")
     page.fill("#tag [name=data]", "1 2")

@@ -69,7 +69,6 @@ def test_client_that_trusts_the_authority_gets_pages(secure: Console) -> None:
     assert secure.gateway.status()["services"]["management"] == [secure.url]
 
 
-@pytest.mark.long
 def test_custom_certificate_applies_immediately_and_can_be_removed(secure: Console, tmp_path: Path) -> None:
     other = prepare(tmp_path, ["localhost"])  # any certificate that this console did not generate
     token = json.loads(
@@ -102,7 +101,6 @@ def test_custom_certificate_applies_immediately_and_can_be_removed(secure: Conso
     assert send_request(secure, "GET", "/login")[0] == 200
 
 
-@pytest.mark.long
 def test_an_administrator_replaces_the_certificate_on_its_page(
     secure: Console, chromium: Any, tmp_path: Path
 ) -> None:

@@ -106,7 +106,6 @@ def test_a_pinned_tag_is_live_and_a_lost_device_does_not_look_good(open_page, pl
     wait(page, POINTER, state="attached")
 
 
-@pytest.mark.long
 def test_an_alarm_marks_its_widget_and_is_listed(open_page, console, plant):
     page = open_page("vera", create(console, "Alarms", GAUGE, {"kind": "alarms", "device": "oven"}))
     wait(page, ".calm:has-text('No active alarms')")
@@ -125,7 +124,6 @@ def test_an_alarm_marks_its_widget_and_is_listed(open_page, console, plant):
     assert page.locator(".alarm-mark").count() == 0
 
 
-@pytest.mark.long
 def test_an_uncertain_value_is_marked(open_page, console):
     page = open_page("vera", create(console, "Uncertain", GAUGE))
     otto, path = console.client("otto"), "interventions/oven/heat"
@@ -140,7 +138,6 @@ def test_an_uncertain_value_is_marked(open_page, console):
     wait(page, ".widget .good .value:text-is('21.5')")
 
 
-@pytest.mark.long
 def test_only_an_operator_sets_a_set_point_or_edits(open_page, console, plant):
     path = create(console, "Set-points", SETPOINT)
     viewer = open_page("vera", path)
@@ -155,7 +152,6 @@ def test_only_an_operator_sets_a_set_point_or_edits(open_page, console, plant):
     assert plant.writes[-1] == (1, 100, 77)
 
 
-@pytest.mark.long
 def test_widgets_are_moved_resized_and_removed(open_page, console):
     path = create(console, "Layout", GAUGE, STATE, SETPOINT)
     page = open_page("otto", path)
@@ -176,7 +172,6 @@ def test_widgets_are_moved_resized_and_removed(open_page, console):
     assert stored(console, path) == before
 
 
-@pytest.mark.long
 def test_a_conflicting_edit_keeps_the_input_and_the_other_change(open_page, console):
     path = create(console, "Shared", GAUGE)
     page = open_page("otto", path)
@@ -196,7 +191,6 @@ def test_a_conflicting_edit_keeps_the_input_and_the_other_change(open_page, cons
     assert widgets[0]["decimals"] == 1
 
 
-@pytest.mark.long
 def test_a_trend_is_pinned_and_a_saved_view_is_listed(open_page, console):
     path = create(console, "Charts")
     view = {"tags": ["oven/heat", "oven/door"], "span_ms": 120_000}
@@ -213,7 +207,6 @@ def test_a_trend_is_pinned_and_a_saved_view_is_listed(open_page, console):
     assert stored(console, path) == [{"kind": "trend", "width": 3, "height": 2, **view}]
 
 
-@pytest.mark.long
 def test_a_removed_tag_is_reported_even_while_a_dialog_is_open(open_page, console):
     path = create(console, "Removed", STATE, GAUGE, {"kind": "trend", "tags": ["oven/heat", "oven/door"]})
     assert (
@@ -243,7 +236,6 @@ def test_a_removed_tag_is_reported_even_while_a_dialog_is_open(open_page, consol
     wait(idle, POINTER, state="attached")
 
 
-@pytest.mark.long
 def test_a_wall_display_is_read_only_and_needs_no_attention(open_page, console):
     path = create(console, ODD, *EVERY_KIND, {"kind": "setpoint", "tags": ["oven/r3"]})
     page = open_page("anna", path)
@@ -283,7 +275,6 @@ def test_a_wall_display_is_read_only_and_needs_no_attention(open_page, console):
     assert wall.locator(".widget").count() == 0
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("scheme", "width"), [("light", 1280), ("dark", 390)])
 def test_dashboards_are_accessible_and_fit_the_screen(open_page, console, scheme, width):
     require("axe-core")

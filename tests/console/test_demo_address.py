@@ -23,7 +23,6 @@ SET = """async (value) => {
 }"""
 
 
-@pytest.mark.long
 def test_demo_url_opens_plant_and_allows_writing_set_point(chromium: Any, tmp_path: Path) -> None:
     log = tmp_path / "log"
     with log.open("wb") as out:

@@ -27,7 +27,6 @@ def console(whole_site: Console) -> Console:
     return whole_site
 
 
-@pytest.mark.long
 def test_substituted_value_is_shown_until_released(open_page: Callable[..., Any]) -> None:
     page = open_page("otto", "tags/oven/odd")
     page.wait_for_selector("#now.good", timeout=WITHIN_MS)

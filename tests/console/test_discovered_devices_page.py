@@ -9,7 +9,7 @@ from tests.console.api_client import ApiClient
 from tests.console.console_process import USERS, start_site
 from tests.peers import LOOPBACK, mosquitto
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 
 def test_every_role_sees_discovered_devices(tmp_path, plant):

@@ -173,7 +173,6 @@ def test_token_needs_permission_to_read_documents(console: Console) -> None:
     assert anna("POST", "tokens", display).code == 400
 
 
-@pytest.mark.long
 def test_browser_finds_and_reads_document_without_retaining_data(
     console: Console, open_page: Callable[..., Any]
 ) -> None:
@@ -212,7 +211,6 @@ def test_browser_finds_and_reads_document_without_retaining_data(
     assert not PLANTED.search(stored.encode())
 
 
-@pytest.mark.long
 def test_engineer_discards_dead_lettered_documents_on_page(
     console: Console, open_page: Callable[..., Any]
 ) -> None:

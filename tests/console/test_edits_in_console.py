@@ -13,7 +13,7 @@ from tests.peers import require
 from tests.system.document_rig import drop, message
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 STEPS = [
     {"set": {"MSH-5": "007", "MSH-6": "", "PID-5.1": " <b>NO</b>"}},
     {"replace": {"PID-3.1": {"pattern": "^8+", "with": ""}}},

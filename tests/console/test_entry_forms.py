@@ -14,7 +14,7 @@ from tests.peers import free_port, require
 from tests.system.process import no_tracebacks
 from tests.system.waiting import ROOT, until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
 ODD = "<img src=x onerror=alert(1)> \"a\": 'b' # Süd 温度"
 UNUSUAL = {
     "at": "hr:3",

@@ -15,7 +15,7 @@ from tests.console.http_requests import log_in, send_request
 from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture

@@ -33,7 +33,6 @@ def test_gateway_that_is_not_a_fleet_server_returns_404(console):
     assert (response.code, "is not a fleet server" in response.json["detail"]) == (404, True)
 
 
-@pytest.mark.long
 def test_stopped_rollout_is_resumed_and_rolled_back(open_page, console, fleet):
     require("axe-core")
     page = open_page("anna", "you", bypass_csp=True, viewport={"width": 390, "height": 800})
@@ -74,7 +73,6 @@ def test_page_updates_automatically_and_viewer_has_no_actions(open_page, fleet):
     assert "Stopped" in page.locator("[aria-label='Roll-out 2']").inner_text()
 
 
-@pytest.mark.long
 def test_conditions_are_shown_and_an_administrator_downloads_a_log(open_page, console):
     fleet = fleet_with_problems()
     with served_at(console.gateway.state, fleet):

@@ -15,7 +15,7 @@ from tests.console.page_rig import FIND, SCRIPT
 from tests.fleet.server.servers import RunningServer, new_gateway
 from tests.peers import require
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 
 class _Server(RunningServer):

@@ -13,7 +13,7 @@ from tests.console.page_rig import WITHIN_MS
 from tests.system.plant import Plant
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 RECORD_TONES = """
   window.pitches = [];
   const start = OscillatorNode.prototype.start;

@@ -16,7 +16,7 @@ from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("gateway.console.server.CONNECTIONS_MAX")
 def test_pages_are_served_and_the_gateway_reports_the_full_listener(console: Console) -> None:
     address = "127.0.0.1", urlsplit(console.url).port or 0

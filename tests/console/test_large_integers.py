@@ -38,7 +38,6 @@ def enter(page, number):
     assert preview.value.json() == {"value": number}
 
 
-@pytest.mark.long
 def test_a_uint64_is_written_and_shown_exactly(open_page, plant):
     page = open_tag(open_page)
     for number in (2**53 + 1, 2**64 - 1):
@@ -52,7 +51,6 @@ def test_a_uint64_is_written_and_shown_exactly(open_page, plant):
         page.keyboard.press("Escape")
 
 
-@pytest.mark.long
 def test_a_late_response_does_not_clear_the_next_value(open_page):
     page = open_tag(open_page)
     posts = []

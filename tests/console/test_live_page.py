@@ -34,7 +34,6 @@ def test_values_update_automatically(open_page: Callable[..., Any]) -> None:
     assert not page.locator("#not-live").is_visible()
 
 
-@pytest.mark.long
 def test_frozen_console_is_flagged_within_four_seconds_and_recovers(
     open_page: Callable[..., Any], console: Console
 ) -> None:
@@ -50,7 +49,6 @@ def test_frozen_console_is_flagged_within_four_seconds_and_recovers(
     page.wait_for_selector("body:not(.not-live)", timeout=scaled_timeout(10) * 1000)
 
 
-@pytest.mark.long
 def test_displayed_precision_follows_deadband(open_page: Callable[..., Any], plant: Plant) -> None:
     page = open_page("vera", "tags?find=temperature", java_script_enabled=False)
     assert page.inner_text("[data-name='oven/temperature'] .value") == "21.5"  # the sensor reads 21.46
@@ -64,7 +62,6 @@ def test_displayed_precision_follows_deadband(open_page: Callable[..., Any], pla
         set_temperature(plant, 21.46)
 
 
-@pytest.mark.long
 def test_times_are_shown_in_plant_browser_or_utc_zone(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "you", timezone_id="Asia/Tokyo")
     since = page.locator("td[data-label=since] time").first
@@ -80,7 +77,6 @@ def test_times_are_shown_in_plant_browser_or_utc_zone(open_page: Callable[..., A
     assert len(moments) == 1, "the same moment in three zones"
 
 
-@pytest.mark.long
 def test_long_and_right_to_left_names_fit_page(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "tags?find=oven", viewport={"width": 390, "height": 800})
     wide = "document.documentElement.scrollWidth - document.documentElement.clientWidth"

@@ -7,7 +7,7 @@ import pytest
 from tests.console.console_process import start_site
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
 WITHIN_MS = 60_000
 HALLS, TAGS = 10, 1000
 

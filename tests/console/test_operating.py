@@ -59,7 +59,6 @@ def test_dialog_shows_rejection_by_device(open_page: Callable[..., Any], plant: 
         plant.refuses_writes = False
 
 
-@pytest.mark.long
 def test_dialog_reports_concurrent_write_by_another_user(
     open_page: Callable[..., Any], console: Console
 ) -> None:
@@ -71,7 +70,6 @@ def test_dialog_reports_concurrent_write_by_another_user(
     assert page.input_value("#write [name=value]") == "90"
 
 
-@pytest.mark.long
 def test_filter_is_kept_in_url_and_names_are_escaped(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "tags")
     page.fill("[name=find]", "evil")
@@ -90,7 +88,6 @@ def test_filter_is_kept_in_url_and_names_are_escaped(open_page: Callable[..., An
     assert page.evaluate(width) == 0
 
 
-@pytest.mark.long
 def test_typed_input_survives_configuration_change(
     open_page: Callable[..., Any], console: Console, plant: Plant
 ) -> None:
@@ -111,7 +108,6 @@ def test_typed_input_survives_configuration_change(
         console.gateway.reload()
 
 
-@pytest.mark.long
 def test_clock_set_back_is_reported_and_page_stays_live(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "")
 
@@ -134,7 +130,6 @@ def test_clock_set_back_is_reported_and_page_stays_live(open_page: Callable[...,
     assert not page.locator("body.not-live").count()
 
 
-@pytest.mark.long
 def test_nine_tabs_are_live(open_page: Callable[..., Any]) -> None:
     first = open_page("vera", "tags")
     pages = [first, *(first.context.new_page() for _ in range(8))]

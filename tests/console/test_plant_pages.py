@@ -36,7 +36,6 @@ def test_overview_lists_worst_first(open_page: Callable[..., Any], console: Cons
     assert "good" in rows.last.get_attribute("class")
 
 
-@pytest.mark.long
 def test_engineer_sees_link_traffic_and_response_times(open_page: Callable[..., Any]) -> None:
     page = open_page("erik", "links/plc")
     used = page.locator("#link dl div", has_text="Utilisation").locator("dd")
@@ -58,7 +57,6 @@ def test_engineer_sees_link_traffic_and_response_times(open_page: Callable[..., 
     page.click("#watch:has-text('Stop')")
 
 
-@pytest.mark.long
 def test_unresponsive_device_is_bad_on_every_page_until_read_again(
     open_page: Callable[..., Any], plant: Plant, console: Console
 ) -> None:
@@ -110,7 +108,6 @@ def legend_at_cursor(page: Any, tag: int) -> list[str]:
     return seen
 
 
-@pytest.mark.long
 def test_trend_of_several_tags_is_zoomed_and_panned(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "trends?tag=oven/count&tag=oven/temperature&span=600000")
     assert any(re.match(r"\d", text) for text in legend_at_cursor(page, 0))

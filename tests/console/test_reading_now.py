@@ -18,7 +18,7 @@ from tests.peers import require
 from tests.system.plant import Plant
 from tests.system.waiting import Background, until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 SLCAN = ("--interface", "slcan", "--set", "sleep_after_open=0", "--transmit")
 
 

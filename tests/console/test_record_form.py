@@ -7,7 +7,7 @@ import pytest
 from tests.console.console_process import start_site
 from tests.console.form_rig import FORM, apply_draft, drafted, error_at, fill, save
 
-pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from tests.console.console_process import Console
 from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.long, pytest.mark.interop]
+pytestmark = pytest.mark.interop
 
 
 def edit(open_page: Callable[..., Any], console: Console, change: Callable[[Any], None]) -> Any:

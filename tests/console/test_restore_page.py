@@ -14,7 +14,7 @@ from tests.console.console_process import Console
 from tests.console.page_rig import Client
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 
 def test_user_who_regains_access_is_listed(

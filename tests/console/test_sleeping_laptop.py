@@ -24,7 +24,6 @@ def console(whole_site: Console) -> Console:
     return whole_site
 
 
-@pytest.mark.long
 def test_page_is_marked_not_live_after_sleep_and_recovers(open_page: Callable[..., Any]) -> None:
     """The page's connection is lost during sleep without any notification."""
     page, slept_ms, connections, is_awake = open_page("vera", ""), 0, 0, True

@@ -41,7 +41,6 @@ def test_api_returns_log_and_audit_records(console: Console, plant: Plant) -> No
         Client(console, "otto").request("GET", "audit")
 
 
-@pytest.mark.long
 def test_backup_is_downloaded_inspected_and_restored_in_browser(
     console: Console, plant: Plant, open_page: Callable[..., Any], tmp_path: Path
 ) -> None:
@@ -130,7 +129,6 @@ def test_button_transfers_cluster_leadership(open_page: Callable[..., Any], tmp_
     assert requests == [{"do": "transfer", "member": 2}]
 
 
-@pytest.mark.long
 def test_factory_reset_needs_gateway_name_and_shows_next_steps(
     open_page: Callable[..., Any],
 ) -> None:

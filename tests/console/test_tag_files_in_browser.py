@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.integration
 
 
 def test_export_edit_and_import(open_page, tmp_path):

@@ -7,7 +7,7 @@ import pytest
 from tests.console.console_process import start_site
 from tests.console.page_rig import RECORD_TEXTS, WITHIN_MS, drawn
 
-pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(180)]
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ from tests.system.process import Gateway
 from tests.system.waiting import until
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_the_console_reports_a_taken_port_and_returns_to_its_address(plant, tmp_path):
     site, address = config(plant), f"127.0.0.1:{free_port()}"
     gateway, log = Gateway(tmp_path, {**site, "console": {"listen": address}}), tmp_path / "console.log"

@@ -16,7 +16,7 @@ from tests.console.console_process import start_site
 from tests.console.page_rig import RECORD_TEXTS, WITHIN_MS, drawn
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 ZONE = ZoneInfo("Asia/Kolkata")
 TAGS = {
     "vacuum": {"at": "hr:130", "type": "float32", "unit": "mbar"},

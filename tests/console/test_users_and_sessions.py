@@ -72,7 +72,6 @@ def test_first_administrator_is_created_with_setup_code(
     assert any(line["did"] == "first-administrator" for line in audit_records(console))
 
 
-@pytest.mark.long
 def test_wrong_password_is_reported_and_can_be_reset_from_cli(
     open_page: Callable[..., Any], console: Console, users: UserStore
 ) -> None:
@@ -96,7 +95,6 @@ def test_wrong_password_is_reported_and_can_be_reset_from_cli(
     assert rejected[-1]["peer"] == "127.0.0.1"
 
 
-@pytest.mark.long
 def test_unlocked_page_keeps_typed_input(open_page: Callable[..., Any], console: Console) -> None:
     page = open_page("vera", "you")
     page.fill("[name=new]", "half typed")
@@ -123,7 +121,6 @@ def test_unlocked_page_keeps_typed_input(open_page: Callable[..., Any], console:
     page.wait_for_selector("text=The current password is incorrect")
 
 
-@pytest.mark.long
 def test_administrator_adds_user_and_view_only_display(
     open_page: Callable[..., Any], console: Console, users: UserStore
 ) -> None:
@@ -259,7 +256,6 @@ def test_bad_input_returns_problem_details(console: Console) -> None:
         assert expected in response.json["detail"], response
 
 
-@pytest.mark.long
 def test_login_and_live_values_work_under_nginx_path_prefix(console: Console, below: str) -> None:
     """`test_behind_nginx.py` has a slower test with nine browser tabs."""
     vera = ApiClient(Address(below.rstrip("/")), "vera")
@@ -288,7 +284,6 @@ def test_cross_site_changes_are_rejected(console: Console) -> None:
     assert came_in.headers["location"] == "./evil.example/x"
 
 
-@pytest.mark.long
 def test_failed_logins_are_throttled_except_for_known_browsers(console: Console, users: UserStore) -> None:
     users.add("mary", Role.VIEWER, PASSWORD)
     right = {"name": "mary", "password": PASSWORD}

@@ -10,7 +10,7 @@ from tests.console.console_process import PASSWORD, USERS, Console
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.long, pytest.mark.kills]
+pytestmark = pytest.mark.kills
 
 
 @pytest.fixture(scope="module")

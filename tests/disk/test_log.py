@@ -171,7 +171,7 @@ def test_flipped_bit_in_tail_loses_only_its_record() -> None:
         log.close()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_flipped_bit_in_sealed_segment_loses_only_its_record() -> None:
     disk = filled_disk(12)
     path = min(disk.entries)

@@ -20,7 +20,7 @@ DEVICES = {
 
 
 @pytest.mark.parametrize("driver", DEVICES)
-@pytest.mark.parametrize("is_listening", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("is_listening", [False, pytest.param(True, marks=pytest.mark.integration)])
 def test_dead_device_is_reported_and_shows_no_values(tmp_path, driver, is_listening):
     keys, device = DEVICES[driver]
 

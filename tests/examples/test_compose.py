@@ -60,7 +60,6 @@ def test_mounted_files_exist_and_ports_are_published_on_loopback_only():
     assert {panel["datasource"]["uid"] for panel in PANELS} == {DATA_SOURCE["uid"]}
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_docker_compose_accepts_the_file():
     command = [require("docker-compose"), "--file", EXAMPLE / "compose.yaml", "config"]
@@ -69,7 +68,6 @@ def test_docker_compose_accepts_the_file():
     assert yaml.safe_load(result.stdout)["services"].keys() == SERVICES.keys()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.timeout(300)
 def test_the_simulated_values_reach_the_broker_and_every_panel(tmp_path):

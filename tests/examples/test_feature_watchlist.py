@@ -35,7 +35,6 @@ def test_the_steps_describe_each_file_of_the_example():
     assert BLOCKS["toml"] in (EXAMPLE / "pyproject.toml").read_text()
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_the_example_adds_a_section_a_service_a_route_a_command_and_a_page(plant, tmp_path: Path):
     entry_points = tomllib.loads(BLOCKS["toml"])["project"]["entry-points"][ENTRY_POINTS]

@@ -40,7 +40,6 @@ COMMANDS = {
 }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "name", [name if name == "alarms" else pytest.param(name, marks=pytest.mark.long) for name in NAMES]
 )

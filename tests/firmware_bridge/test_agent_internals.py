@@ -27,7 +27,6 @@ def test_c_unit_check_passes(checks, check):
     assert not done.returncode, done.stderr
 
 
-@pytest.mark.long
 def test_corrupted_messages_get_an_error_or_no_response():
     """`script/torture --boards 1000000` runs more iterations."""
     summary = damaged_messages(20_000, seed=7, within_s=scaled_timeout(20))

@@ -18,7 +18,6 @@ DECLARATIONS = ROOT / "tests" / "firmware_bridge" / "declarations"
 pytestmark = pytest.mark.interop
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("system", ["zephyr", "freertos", "vxworks", "qnx"])
 def test_port_compiles_and_runs_on_a_stand_in(system, tmp_path):
     headers = DECLARATIONS / system

@@ -177,7 +177,7 @@ def test_an_image_that_did_not_run_is_not_confirmed():
     run_with_board(work, key=None)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_corrupted_responses_raise_only_gateway_errors():
     """`script/torture --boards 1000000` runs more iterations."""
     assert damaged_responses(4000, seed=7) > 1000

@@ -26,7 +26,7 @@ from tests.system.life_rig import site
 from tests.system.waiting import ROOT, until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(600)]
 
 FLEET = (sys.executable, "-m", "gateway.cli.main", "fleet")
 

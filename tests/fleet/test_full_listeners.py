@@ -40,7 +40,7 @@ def test_server_reports_a_full_listener(tmp_path: Path) -> None:
         until(lambda: warning in server.view().troubles, "the server reports it")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_agent_reports_a_full_listener(tmp_path: Path) -> None:
     port = free_port()
     with closing(RunningServer(tmp_path)) as server, ExitStack() as links:

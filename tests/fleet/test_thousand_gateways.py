@@ -136,7 +136,7 @@ def test_broken_update_reaches_only_a_few_gateways(seed):
     assert 5 <= len(simulation.started) <= 5 + 2
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @seeds(1, of=30)
 def test_rollout_stops_when_failures_exceed_the_limit(seed):
     simulation = Simulation(seed, failures_max=2)
@@ -149,7 +149,7 @@ def test_rollout_stops_when_failures_exceed_the_limit(seed):
     }
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @seeds(1, of=30)
 def test_all_other_gateways_update_if_the_failure_limit_is_high_enough(seed):
     simulation = Simulation(seed, failures_max=50)

@@ -15,7 +15,7 @@ from tests.matrix.plants import plant_of
 from tests.matrix.rows import RECOVERY_S, VIRTUAL, Fault, Named, cells, without_row
 from tests.virtual_time import Outside, run
 
-pytestmark = [pytest.mark.simulation, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.simulation, pytest.mark.integration, pytest.mark.timeout(600)]
 
 WARM_UP_S = 20.4  # faults begin between two scans, so that the devices know which responses have arrived
 HOLD_S = 80  # recipients get one message a minute

@@ -16,7 +16,7 @@ from tests.matrix.rows import CACHE, CLUSTER, REAL, RECOVERY_S, Fault, Named, ce
 from tests.matrix.stores import Cache, Cluster, Sites
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(900)]
 
 HOLD_WRITES = 10
 

@@ -1,4 +1,4 @@
-"""Package files that are built once and shared by all long tests."""
+"""Package files that are built once and shared by the tests."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ import pytest
 from tests.packages.building import ROOT, only_match
 from tests.packages.demos import run_demo, run_plant_demo
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(600)]
 
 
 class Environment:

@@ -23,7 +23,7 @@ from packaging.utils import canonicalize_name
 
 from tests.packages.building import ROOT, build, only_match
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(600)]
 Json = dict[str, Any]
 NOT_IN_THE_PACKAGE = {"dicom-codecs", "http3", "pkcs11"}
 

@@ -66,7 +66,7 @@ run.execute(bytes([1]))
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_endless_loops_and_large_allocations_are_findings(tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-c", LIMITS, str(tmp_path)], cwd=ROOT, check=True)
     findings = sorted(path.stem for path in tmp_path.glob("findings/*.input"))

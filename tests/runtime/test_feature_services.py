@@ -184,21 +184,25 @@ Counter.takes_over = Counter.stop = topics = probes = fail
     [
         ("Counter.start = fail", {}, "it is broken"),
         ("Counter.start = await_cancelled", {}, "without catching CancelledError"),
-        pytest.param("Counter.start = lambda *_: sys.exit(3)", {}, "sys.exit(3)", marks=pytest.mark.long),
-        pytest.param("sys.exit('needs libfoo')", {}, "needs libfoo", marks=pytest.mark.long),
-        pytest.param("import no_such_library", {}, "No module named", marks=pytest.mark.long),
         pytest.param(
-            "create = lambda ports: 3", {}, "expected a subclass of Service", marks=pytest.mark.long
+            "Counter.start = lambda *_: sys.exit(3)", {}, "sys.exit(3)", marks=pytest.mark.integration
         ),
-        pytest.param("Counter.connect = fail", {}, "it is broken", marks=pytest.mark.long),
+        pytest.param("sys.exit('needs libfoo')", {}, "needs libfoo", marks=pytest.mark.integration),
+        pytest.param("import no_such_library", {}, "No module named", marks=pytest.mark.integration),
+        pytest.param(
+            "create = lambda ports: 3", {}, "expected a subclass of Service", marks=pytest.mark.integration
+        ),
+        pytest.param("Counter.connect = fail", {}, "it is broken", marks=pytest.mark.integration),
         pytest.param(
             "Counter.start = lambda *_: asyncio.Future()",
             {},
             "timed out after 0.05 s",
-            marks=pytest.mark.long,
+            marks=pytest.mark.integration,
         ),
-        pytest.param("", {"settings": "service:fail"}, "it is broken", marks=pytest.mark.long),
-        pytest.param("", {"name": "journal"}, "is already used by another part", marks=pytest.mark.long),
+        pytest.param("", {"settings": "service:fail"}, "it is broken", marks=pytest.mark.integration),
+        pytest.param(
+            "", {"name": "journal"}, "is already used by another part", marks=pytest.mark.integration
+        ),
     ],
 )
 def test_a_service_that_cannot_run_is_reported_with_its_feature(

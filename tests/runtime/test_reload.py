@@ -137,7 +137,7 @@ def test_files_are_parsed_again_only_if_one_of_them_changed(
     asyncio.run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_reload_releases_the_previous_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> int:
         async with Reloading(tmp_path, monkeypatch) as site:

@@ -427,7 +427,7 @@ def test_one_snapshot_is_taken_at_a_time() -> None:
     assert saved == [True]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_one_seed_decides_everything() -> None:
     """A run is reproducible, also in a process with a different hash seed."""
     code = "from tests.simulation.campaign import ALGORITHMS, run_seed; print(run_seed(4, steps=600))"

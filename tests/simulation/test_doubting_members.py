@@ -8,7 +8,7 @@ from tests.seeds import seeds
 from tests.simulation.doubting import run_seed
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @seeds(2, of=60)
 def test_honest_members_agree_despite_byzantine_members(seed: int) -> None:
     run_seed(seed)

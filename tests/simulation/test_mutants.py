@@ -45,7 +45,7 @@ def test_unmutated_members_pass_all_schedules(schedule: Callable[[], None]) -> N
     schedule()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.patch.__name__)
 def test_a_wrong_decision_is_noticed(
     mutant: Mutant, monkeypatch: pytest.MonkeyPatch, caught: list[str]

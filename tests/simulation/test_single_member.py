@@ -328,7 +328,11 @@ def test_leader_change_resets_lease_ttl() -> None:
 
 @pytest.mark.parametrize(
     "algorithm",
-    ["raft", pytest.param("paxos", marks=pytest.mark.long), pytest.param("pbft", marks=pytest.mark.long)],
+    [
+        "raft",
+        pytest.param("paxos", marks=pytest.mark.integration),
+        pytest.param("pbft", marks=pytest.mark.integration),
+    ],
 )
 def test_the_log_stays_small_however_much_is_written(algorithm: str) -> None:
     if algorithm == "pbft":

@@ -102,7 +102,11 @@ class Watcher:
 
 @pytest.mark.parametrize(
     "algorithm",
-    ["raft", pytest.param("paxos", marks=pytest.mark.long), pytest.param("zab", marks=pytest.mark.long)],
+    [
+        "raft",
+        pytest.param("paxos", marks=pytest.mark.integration),
+        pytest.param("zab", marks=pytest.mark.integration),
+    ],
 )
 def test_every_revision_is_seen_once_and_in_order(algorithm: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_module, "CHANGES_MAX", 30)

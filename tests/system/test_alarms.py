@@ -90,7 +90,6 @@ def test_alarms_survive_kill_device_loss_and_reload(
         assert list(dict.fromkeys(sequences)) == sorted(set(sequences))  # some are resent after a kill
 
 
-@pytest.mark.long
 def test_alarms_can_be_acknowledged_over_mqtt(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -135,7 +134,6 @@ def test_alarms_can_be_acknowledged_over_mqtt(
         )
 
 
-@pytest.mark.long
 def test_no_alarm_change_is_lost_during_broker_outage(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -165,7 +163,6 @@ def test_no_alarm_change_is_lost_during_broker_outage(
         assert [states[number] for number in sorted(states)][:6] == ["active", "cleared"] * 3
 
 
-@pytest.mark.long
 def test_opc_ua_client_acknowledges_an_alarm(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     require("asyncua")
     from asyncua import Client, ua
@@ -209,7 +206,6 @@ def test_opc_ua_client_acknowledges_an_alarm(plant: Plant, make_gateway: Callabl
     assert gateway.audit("alarms")[-1]["by"] == alarm["by"]
 
 
-@pytest.mark.long
 def test_j1939_faults_appear_as_alarms(make_gateway: Callable[..., Gateway]) -> None:
     low_oil, nothing = "00FF64000101FFFF", "00FF00000000FFFF"  # DM1: SPN 100, FMI 1; no fault
     with slcan_wire() as (gateway_end, engine_end):

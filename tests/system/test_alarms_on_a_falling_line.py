@@ -113,7 +113,6 @@ def fall(line: PacketLine, listener: PahoListener) -> dict[str, float]:
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_alarms_on_dedicated_connection_only_wait_for_the_modem(tmp_path: Path, line: PacketLine) -> None:
     require("paho")

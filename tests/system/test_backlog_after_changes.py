@@ -25,16 +25,15 @@ def warnings(gateway: Gateway) -> str:
     return "\n".join(gateway.get("/healthz").json["warnings"])
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize(
     ("change", "by_restart"),
     [
         ({"uplink": "other"}, False),
-        pytest.param({"uplink": "other"}, True, marks=pytest.mark.long),
-        pytest.param({"uplink": "other", "topic": "new/{device}"}, False, marks=pytest.mark.long),
-        pytest.param({"uplink": "broker", "match": ["d1/*"]}, False, marks=pytest.mark.long),
+        pytest.param({"uplink": "other"}, True, marks=pytest.mark.integration),
+        pytest.param({"uplink": "other", "topic": "new/{device}"}, False, marks=pytest.mark.integration),
+        pytest.param({"uplink": "broker", "match": ["d1/*"]}, False, marks=pytest.mark.integration),
     ],
 )
 def test_restored_rule_delivers_values_buffered_before_rollback(
@@ -69,15 +68,14 @@ def test_restored_rule_delivers_values_buffered_before_rollback(
         assert "removed" not in warnings(gateway)
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize(
     "then",
     [
         "restart",
-        pytest.param("while stopped", marks=pytest.mark.long),
-        pytest.param("rename the uplink", marks=pytest.mark.long),
+        pytest.param("while stopped", marks=pytest.mark.integration),
+        pytest.param("rename the uplink", marks=pytest.mark.integration),
     ],
 )
 def test_backlog_of_a_renamed_device_is_delivered_after_a_restart(
@@ -110,7 +108,7 @@ def test_backlog_of_a_renamed_device_is_delivered_after_a_restart(
         gateway.stop()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_health_warns_of_an_orphaned_backlog(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -10,7 +10,7 @@ from tests.system.life_rig import counts_of, site, uplink
 from tests.system.listeners import PahoListener
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 
 @pytest.mark.parametrize("by_restart", [False, True])

@@ -23,7 +23,6 @@ COMMITTED_MIN = 400
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.long
 def test_restored_backup_delivers_all_committed_records(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

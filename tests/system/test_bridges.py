@@ -122,7 +122,6 @@ def test_bridge_forwards_values_and_routes_commands_back(
     assert sent().count(("show-1/ok", True)) == 1, "the quality is written when it changes"
 
 
-@pytest.mark.long
 def test_lost_source_is_flagged_and_reconnected_target_gets_latest_value(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -155,7 +154,6 @@ def test_lost_source_is_flagged_and_reconnected_target_gets_latest_value(
     assert board_speed(board) == 40.0, "the board keeps its last value"
 
 
-@pytest.mark.long
 def test_reload_writes_only_for_new_bridges(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -186,7 +184,6 @@ def test_reload_writes_only_for_new_bridges(
     client.close()
 
 
-@pytest.mark.long
 def test_example_configuration_runs(make_gateway: Callable[..., Gateway]) -> None:
     """Only the ports are changed, because other tests run concurrently."""
     example = ROOT / "configs" / "bridge"
@@ -213,7 +210,6 @@ def test_example_configuration_runs(make_gateway: Callable[..., Gateway]) -> Non
         client.close()
 
 
-@pytest.mark.long
 def test_substituted_value_is_bridged_also_after_restart(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -231,7 +227,6 @@ def test_substituted_value_is_bridged_also_after_restart(
     until(lambda: board_speed(board) == 30.0, "and again")
 
 
-@pytest.mark.long
 def test_lost_write_is_retried_after_target_shows_old_value(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -85,7 +85,6 @@ def bay() -> Iterator[tuple[Peer104, int]]:
     peer.close()
 
 
-@pytest.mark.long
 def test_a_bay_a_plc_and_a_control_room_share_values_and_controls(
     plant: Plant, bay: tuple[Peer104, int], make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -106,7 +106,6 @@ def single(plant: Plant, register: int) -> float:
     return float(struct.unpack(">f", data)[0])
 
 
-@pytest.mark.long
 def test_a_substation_a_plc_and_a_control_room_share_values_and_commands(
     plant: Plant, bay: tuple[StationOf104, int], make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -41,7 +41,6 @@ def changes(values: list[Any]) -> list[Any]:
     return [value for value, _ in groupby(values)]
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.skipif(not SHARED.is_dir(), reason="the shared recordings are not here")
 @pytest.mark.parametrize("ending", ["log", "asc", "blf"])
@@ -113,7 +112,6 @@ def truck(channel: str) -> Iterator[subprocess.Popen[str]]:
             process.kill()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_set_point_reaches_engine_and_silent_engine_gets_bad_quality(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
@@ -177,7 +175,7 @@ class BabblingNode:
         os.close(self._adapter)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_babbling_node_does_not_starve_modbus_polling(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -83,7 +83,6 @@ def configuration(plant, port):
     return config
 
 
-@pytest.mark.long
 def test_shadows_commands_and_state_through_mosquitto(tmp_path, plant, make_gateway):
     with (
         mosquitto(tmp_path) as broker,

@@ -123,7 +123,6 @@ def stored_by_run(gateway, name):
     ]
 
 
-@pytest.mark.long
 def test_values_arrive_with_quality_and_time(broker, pair):
     sender, collector = pair
     publish(broker, [{"count": 1, "fixed": 2.5}, {"count": "x"}, {"count": 3}])
@@ -143,7 +142,6 @@ def test_values_arrive_with_quality_and_time(broker, pair):
     assert stored(collector, "scans/count") == stored(collector, "values/count") == sent
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_a_restored_sender_repeats_its_backlog_and_reuses_its_epoch(broker, pair, tmp_path):
     sender, collector = pair
@@ -180,7 +178,6 @@ def dropped(collector):
     return collector.link("in")["counters"].get("duplicates dropped", 0)
 
 
-@pytest.mark.long
 def test_unchanged_values_return_when_the_sender_reconnects(broker, pair):
     _, collector = pair
     publish(broker, [{"count": 1, "fixed": 2.5}])
@@ -195,7 +192,6 @@ def qualities(gateway):
     return {describe(row[2]) for record in dump_journal(gateway.state) for row in record.batch.rows()}
 
 
-@pytest.mark.long
 def test_a_gap_that_the_sender_declares_is_counted_stored_and_published(broker, tmp_path):
     rule = {"uplink": "broker", "topic": "onward/{device}/{tag}", "retain": True}
     config = {**collector_site(broker), "uplinks": sender_site(broker)["uplinks"], "publish": [rule]}
@@ -235,7 +231,6 @@ def has_backlog_arrived(sender, collector):
     return all(sent <= set(stored(collector, f"{name}/count")) for name in ("scans", "values"))
 
 
-@pytest.mark.long
 @pytest.mark.kills
 @pytest.mark.timeout(300)
 def test_kills_of_both_gateways_lose_nothing_and_repeat_almost_nothing(broker, pair):

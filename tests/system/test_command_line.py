@@ -67,7 +67,11 @@ def test_check_finds_certificates_that_cannot_be_used(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "command",
-    [pytest.param("check", marks=pytest.mark.long), "run", pytest.param("plan", marks=pytest.mark.long)],
+    [
+        pytest.param("check", marks=pytest.mark.integration),
+        "run",
+        pytest.param("plan", marks=pytest.mark.integration),
+    ],
 )
 def test_missing_configuration_exits_78(command: str, tmp_path: Path) -> None:
     done = as_process(command, str(tmp_path / "nowhere"), cwd=tmp_path)
@@ -76,7 +80,7 @@ def test_missing_configuration_exits_78(command: str, tmp_path: Path) -> None:
     assert not (tmp_path / "state").exists()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_run_of_an_invalid_configuration_reports_every_error_and_opens_nothing(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text("version: 2\ngateway: {nam: x}\n")
     done = as_process("run", str(tmp_path), "--state", str(tmp_path / "state"))
@@ -98,7 +102,7 @@ def test_plan_of_the_demo_shows_the_load_of_each_link() -> None:
     assert invalid.returncode == 2
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_schema_is_fresh_and_a_stale_one_fails(tmp_path: Path) -> None:
     assert gateway("schema", "--check").returncode == 0
     (tmp_path / "schema.json").write_text("{}")

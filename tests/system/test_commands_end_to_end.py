@@ -340,7 +340,6 @@ def own(
         yield make
 
 
-@pytest.mark.long
 def test_retained_and_queued_commands_are_not_executed_at_startup(own: Callable[..., Rig]) -> None:
     rig = own()
     rig.send("sp", {"id": "kept", "v": 11}, retain=True)
@@ -361,7 +360,6 @@ def test_retained_and_queued_commands_are_not_executed_at_startup(own: Callable[
     assert not rig.replies_to("sp", "away")
 
 
-@pytest.mark.long
 def test_oversized_payload_is_rejected_without_disconnecting(own: Callable[..., Rig]) -> None:
     """MQTT 3.1.1 has no maximum packet size, so the broker sends the whole payload."""
     rig = own()
@@ -401,7 +399,6 @@ def test_command_interrupted_by_kill_is_unknown_and_not_repeated(
     assert rig.audited_outcomes("interrupted") == ["accepted", "unknown"]
 
 
-@pytest.mark.long
 def test_stop_during_a_command_replies_and_exits_promptly(own: Callable[..., Rig]) -> None:
     rig = own(timeout="30s")
     rig.gateway.start()

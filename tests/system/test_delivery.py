@@ -61,7 +61,6 @@ def kill_fairly(broker: Broker, wire: Wire, listener: Listener, number: int) -> 
     broker.start()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.timeout(120)

@@ -75,7 +75,7 @@ def listens(port: int) -> bool:
     return True
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_fetch_procedure_steps_and_viewing_leak_no_patient_data(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

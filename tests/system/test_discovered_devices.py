@@ -64,7 +64,6 @@ def history(gateway, device):
     return [value for point, value, *_ in rows if point.name == f"{device}/t"]
 
 
-@pytest.mark.long
 def test_new_device_loses_no_message_and_disturbs_no_other(broker, make_gateway):
     gateway = start(make_gateway(site(broker, max_devices=2)))
     [boiler] = gateway.link("sensors")["devices"]
@@ -87,7 +86,6 @@ def test_new_device_loses_no_message_and_disturbs_no_other(broker, make_gateway)
     assert (history(gateway, "boiler"), history(gateway, "room-a")) == ([60], [*range(50)])
 
 
-@pytest.mark.long
 def test_held_messages_survive_a_kill_and_block_nothing(broker, make_gateway):
     config = site(broker)
     gateway = start(make_gateway(config))
@@ -103,7 +101,6 @@ def test_held_messages_survive_a_kill_and_block_nothing(broker, make_gateway):
     assert set(history(gateway, "room-a")) == {*range(200)}
 
 
-@pytest.mark.long
 def test_devices_get_alarms_survive_a_restart_and_can_be_removed(broker, make_gateway):
     gateway = start(make_gateway(site(broker)))
     publish(broker, "z/a", 2_000_000)
@@ -122,7 +119,6 @@ def test_devices_get_alarms_survive_a_restart_and_can_be_removed(broker, make_ga
     await_values(gateway, boiler=None, room_a=4, room_b=3)
 
 
-@pytest.mark.long
 def test_device_that_would_make_the_configuration_invalid_is_rejected_alone(broker, make_gateway):
     config = site(broker)
     config["uplinks"] = {"broker": {"kind": "mqtt", "url": config["links"]["sensors"]["url"]}}
@@ -154,7 +150,6 @@ def test_device_that_would_make_the_configuration_invalid_is_rejected_alone(brok
     assert b"123456" in subprocess.check_output([*command, "-t", "out/room-a", "-C", "1"], timeout=60)
 
 
-@pytest.mark.long
 def test_devices_survive_backup_and_restore(tmp_path, broker, make_gateway):
     gateway = start(make_gateway(site(broker)))
     publish(broker, "z/a", 1)
@@ -171,7 +166,6 @@ def test_devices_survive_backup_and_restore(tmp_path, broker, make_gateway):
     await_values(restored, boiler=None, room_a=None, room_b_c=3)
 
 
-@pytest.mark.long
 def test_messages_arrive_over_websockets(tmp_path, make_gateway):
     port, listeners = free_port(), tmp_path / "listeners"
     listeners.mkdir()

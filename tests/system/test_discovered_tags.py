@@ -14,7 +14,7 @@ from tests.peers import LOOPBACK
 from tests.system.process import Gateway
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 
 def site(url: str) -> dict[str, Any]:

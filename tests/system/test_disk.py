@@ -50,14 +50,13 @@ def site(plant: Plant, port: int, disk: Path) -> dict[str, Any]:
     }
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize(
     "end",
     [
         "killed while full",
-        *(pytest.param(end, marks=pytest.mark.long) for end in ("goes on", "stopped while full")),
+        *(pytest.param(end, marks=pytest.mark.integration) for end in ("goes on", "stopped while full")),
     ],
 )
 def test_a_full_disk_pauses_and_loses_nothing(

@@ -77,10 +77,9 @@ def disk(tmp_path: Path) -> Iterator[FailingDisk]:
     failing_disk.close()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.parametrize("on_failure", ["stop", pytest.param("live_only", marks=pytest.mark.long)])
+@pytest.mark.parametrize("on_failure", ["stop", pytest.param("live_only", marks=pytest.mark.integration)])
 def test_disk_failure_stops_gateway_or_switches_to_live_only(
     on_failure: str,
     disk: FailingDisk,

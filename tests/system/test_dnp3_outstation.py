@@ -115,7 +115,6 @@ def test_opendnp3_starts_up_reads_every_kind_and_receives_events(
     until(is_lost, "the device is gone: not online, communication lost")
 
 
-@pytest.mark.long
 def test_opendnp3_controls_reach_the_device(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
     gateway, client = master
 
@@ -148,7 +147,6 @@ def test_opendnp3_controls_reach_the_device(plant: Plant, master: tuple[Gateway,
     assert commands("AnalogCommandEvent") == [(7, "NO_SELECT"), (-7, "SUCCESS")]
 
 
-@pytest.mark.long
 def test_opendnp3_sets_a_deadband(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
     gateway, client = master
     client.send_command("deadband 0 2")
@@ -162,7 +160,6 @@ def test_opendnp3_sets_a_deadband(plant: Plant, master: tuple[Gateway, Dnp3Maste
     assert reported == [4, 7, 10], "the first after it was written, then only moves of more than 2"
 
 
-@pytest.mark.long
 def test_opendnp3_assigns_classes(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
     gateway, client = master
 
@@ -188,14 +185,12 @@ def test_opendnp3_assigns_classes(plant: Plant, master: tuple[Gateway, Dnp3Maste
     assert 78 not in client.values("Counter", 0, is_event=True)
 
 
-@pytest.mark.long
 def test_opendnp3_freeze_produces_an_event(master: tuple[Gateway, Dnp3Master]) -> None:
     _gateway, client = master
     client.send_command("freeze ImmediateFreeze")
     until(lambda: client.values("FrozenCounter", 0, is_event=True) == [77], "the freeze is an event")
 
 
-@pytest.mark.long
 def test_opendnp3_clears_a_counter_without_changing_the_device(
     plant: Plant, master: tuple[Gateway, Dnp3Master]
 ) -> None:
@@ -222,7 +217,6 @@ def test_opendnp3_clears_a_counter_without_changing_the_device(
     assert set(static()) == {3}, "the clear is not forgotten"
 
 
-@pytest.mark.long
 def test_opendnp3_finds_several_outstations_behind_one_port(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -249,7 +243,6 @@ def test_opendnp3_finds_several_outstations_behind_one_port(
             client.close()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("way", ["tls", "serial", "called", "udp"])
 def test_opendnp3_over_other_transports(
     plant: Plant, make_gateway: Callable[..., Gateway], tmp_path: Path, way: str

@@ -69,7 +69,6 @@ def write_map(gateway: Gateway, *, more: str = "") -> None:
     file.write_text(MAP % more)
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_each_result_arrives_exactly_once_despite_kills(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
@@ -99,7 +98,6 @@ def test_each_result_arrives_exactly_once_despite_kills(
     assert "DOE" not in gateway.logs()
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_untranslatable_document_is_dead_lettered_and_can_be_retried(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
@@ -158,7 +156,6 @@ def test_untranslatable_document_is_dead_lettered_and_can_be_retried(
     assert "DOE" not in gateway.logs()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_map_output_survives_broker_outage_and_gateway_kill(

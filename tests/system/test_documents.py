@@ -22,7 +22,6 @@ from tests.system.waiting import ROOT, until
 KILLS = 4
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_each_file_arrives_once_at_both_destinations_despite_kills(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
@@ -49,7 +48,6 @@ def test_each_file_arrives_once_at_both_destinations_despite_kills(
     assert "DOE" not in gateway.logs()
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_failed_destination_can_be_skipped_held_and_restored_from_backup(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
@@ -131,7 +129,7 @@ def test_failed_destination_can_be_skipped_held_and_restored_from_backup(
     assert "DOE" not in gateway.logs() + other.logs() + str(other.audit("documents"))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_reload_adds_changes_and_removes_document_routing(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

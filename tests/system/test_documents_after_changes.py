@@ -19,7 +19,7 @@ from tests.system.process import Gateway
 from tests.system.waiting import until
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("fault", ["route", "path"])
 def test_restored_configuration_delivers_documents_received_before_rollback(
     fault: str, tmp_path: Path, make_gateway: Callable[..., Gateway]

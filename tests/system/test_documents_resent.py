@@ -43,7 +43,6 @@ def queue(gateway: Gateway, name: str) -> Any:
     return next(destination for destination in destinations if destination["name"] == name)
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_every_acknowledgement_is_audited_despite_kills(
@@ -82,7 +81,7 @@ def test_every_acknowledgement_is_audited_despite_kills(
     assert audited <= acknowledged  # a message that a kill interrupted is sent again
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_each_kind_of_source_can_send_a_discarded_document_again(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -72,7 +72,6 @@ def test_addresses_of_hl7_over_http_survive_a_kill(
     assert gateway.stop()[0] == 0
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_ae_titles(tmp_path: Path, make_gateway: Callable[..., Gateway]) -> None:
     require("dcmtk")

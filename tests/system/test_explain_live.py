@@ -19,7 +19,6 @@ from tests.system.process import Gateway
 from tests.system.waiting import until
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_explain_traces_a_value_and_a_command_in_a_running_gateway(
     make_gateway: Callable[..., Gateway], plant: Plant

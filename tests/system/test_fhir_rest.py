@@ -117,7 +117,7 @@ def deliver_all(gateway: Gateway, folder: Path, proxy: LossyProxy, url: str, *, 
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.parametrize("write", ["create", pytest.param("update", marks=pytest.mark.long)])
+@pytest.mark.parametrize("write", ["create", pytest.param("update", marks=pytest.mark.integration)])
 def test_lost_responses_cause_no_loss_or_duplicates(
     write: str, tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

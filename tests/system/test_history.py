@@ -105,7 +105,6 @@ def test_history_survives_a_kill_and_shows_the_downtime_as_a_gap(
     assert gateway.stop()[0] == 0
 
 
-@pytest.mark.long
 def test_invalid_query_is_rejected_with_a_reason(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     gateway = make_gateway(config(plant))
     gateway.start()
@@ -125,7 +124,6 @@ def test_invalid_query_is_rejected_with_a_reason(plant: Plant, make_gateway: Cal
         assert expected in response.json["error"]
 
 
-@pytest.mark.long
 def test_commands_find_the_local_gateway_and_report_unknown_tags(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -149,7 +147,6 @@ def test_commands_find_the_local_gateway_and_report_unknown_tags(
     assert "no gateway responds" in tool("explain", f"pump/{tag}").stderr
 
 
-@pytest.mark.long
 def test_stored_history_is_compacted_and_reads_the_same(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -11,7 +11,7 @@ from tests.system.document_rig import command, drop
 from tests.system.waiting import until
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_the_acknowledgement_of_an_edited_control_id_completes_the_delivery(tmp_path, make_gateway):
     (tmp_path / "in").mkdir()
     port = free_port()

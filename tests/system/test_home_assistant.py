@@ -95,7 +95,6 @@ def test_points_are_announced_switched_and_withdrawn(
         until(lambda: {*configs()} == {"temp"}, "what went while the gateway was down to go, too")
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_unretained_values_are_resent_when_home_assistant_starts(
@@ -140,7 +139,6 @@ def home_assistant(folder: Path, port: int) -> Iterator[HomeAssistantProcess]:
         yield assistant
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_real_home_assistant_shows_and_sets_values(

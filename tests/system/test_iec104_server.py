@@ -154,7 +154,6 @@ def test_c104_receives_every_type_spontaneously_and_by_interrogation(
     until(lambda: any(event["quality"] & 128 for event in client.values(address)), "the device is gone: IV")
 
 
-@pytest.mark.long
 def test_c104_commands_reach_the_device(plant: Plant, centre: tuple[Gateway, ControlCentre]) -> None:
     gateway, client = centre
     assert client.order("clock")
@@ -174,7 +173,6 @@ def test_c104_commands_reach_the_device(plant: Plant, centre: tuple[Gateway, Con
     assert issuers == {"scada:127.0.0.1"}
 
 
-@pytest.mark.long
 def test_tls_requires_a_trusted_client_certificate(
     plant: Plant, make_gateway: Callable[..., Gateway], tmp_path: Path
 ) -> None:

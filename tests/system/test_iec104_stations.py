@@ -87,7 +87,6 @@ def events(state: Path) -> list[int]:
     ]
 
 
-@pytest.mark.long
 def test_acknowledged_events_survive_a_kill(
     make_gateway: Callable[..., Gateway], background: Background
 ) -> None:

@@ -125,7 +125,6 @@ def await_values_of(gateway: Gateway, tag: str) -> None:
     until(lambda: gateway.points().get(tag, {}).get("quality") == "good", f"{tag} to be read")
 
 
-@pytest.mark.long
 def test_calculated_counter_continues_after_restart(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -148,7 +147,6 @@ def test_calculated_counter_continues_after_restart(
     assert until(count, "a value") > seen
 
 
-@pytest.mark.long
 def test_corrupt_overrides_file_blocks_all_commands(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -171,7 +169,6 @@ def test_corrupt_overrides_file_blocks_all_commands(
         station.close()
 
 
-@pytest.mark.long
 def test_history_and_servers_flag_substituted_values(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

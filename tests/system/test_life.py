@@ -24,7 +24,9 @@ from tests.timeouts import scaled_timeout
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.parametrize("number", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "number", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.integration)]
+)
 def test_stop_under_load_drains_and_publishes_offline_status(
     number: signal.Signals,
     tmp_path: Path,
@@ -82,7 +84,6 @@ def test_kill_triggers_the_last_will(
         assert offline["gateway"] == "gw"
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_cryptography_is_not_loaded_without_certificates(
     plant: Plant, make_gateway: Callable[..., Gateway]
@@ -95,7 +96,6 @@ def test_cryptography_is_not_loaded_without_certificates(
     assert "/cryptography/" not in loaded
 
 
-@pytest.mark.long
 @pytest.mark.kills
 @pytest.mark.parametrize("case", ["refused", "held", "frozen"])
 def test_stop_while_broker_is_unresponsive(
@@ -126,7 +126,6 @@ def test_stop_while_broker_is_unresponsive(
         print(f"{case}: {took_s:.1f} s")
 
 
-@pytest.mark.long
 @pytest.mark.kills
 @pytest.mark.parametrize("case", ["silent", "refused"])
 def test_a_stop_while_the_device_is_dead(
@@ -148,7 +147,6 @@ def test_a_stop_while_the_device_is_dead(
         assert gateway.stop()[0] == 0
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_stop_during_startup(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
     gateway = make_gateway(site({"d1": plant}, dead_port()))
@@ -184,7 +182,6 @@ def test_starts_without_plant_and_broker_and_reports_why(
     assert gateway.log.count("link is down") == 2
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_unresolvable_hosts_do_not_stop_it(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
     config = site({"d1": plant}, 1883)
@@ -196,7 +193,6 @@ def test_unresolvable_hosts_do_not_stop_it(make_gateway: Callable[..., Gateway],
     assert gateway.stop()[0] == 0
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_logs_are_human_readable_unless_stderr_is_journald(
     make_gateway: Callable[..., Gateway], plant: Plant
@@ -216,7 +212,6 @@ def drain(datagrams: socket.socket) -> None:
         datagrams.recv(4096)
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_systemd_readiness_and_watchdog_notifications(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
@@ -247,7 +242,6 @@ def test_systemd_readiness_and_watchdog_notifications(
         assert "Fatal Python error: Aborted" in gateway.log
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_journal_open_failure_is_reported_in_one_line(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
@@ -270,7 +264,6 @@ def test_journal_open_failure_is_reported_in_one_line(
     assert len(elsewhere.log.splitlines()) == 1, elsewhere.log
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_two_gateways_do_not_share_a_journal(
     make_gateway: Callable[..., Gateway], plant: Plant, tmp_path: Path
@@ -287,7 +280,6 @@ def test_two_gateways_do_not_share_a_journal(
     assert first.stop()[0] == 0
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_http_port_in_use_is_reported_in_one_line(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
     with socket.socket() as blocker:

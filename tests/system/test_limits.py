@@ -102,7 +102,6 @@ def everything(plant: Plant) -> dict[str, object]:
     return config
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_every_limit_is_in_the_metrics(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     gateway = make_gateway(everything(plant))
@@ -146,7 +145,6 @@ def names_in(text: str) -> set[str]:
     return {line.partition("{")[0].partition(" ")[0] for line in text.splitlines() if line[:1] != "#"}
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_unread_log_does_not_block_the_gateway(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     """Standard error is a full pipe from before the first line to after the last."""

@@ -50,7 +50,6 @@ def test_no_acknowledged_message_is_lost_despite_kills(
     lab.stop()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_full_queue_withholds_acknowledgements_until_it_drains(
     background: Background, make_gateway: Callable[..., Gateway]
@@ -73,7 +72,6 @@ def test_full_queue_withholds_acknowledgements_until_it_drains(
     lab.stop()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_batch_interrupted_by_stop_arrives_complete_when_resent(
@@ -100,7 +98,7 @@ def test_batch_interrupted_by_stop_arrives_complete_when_resent(
     lab.stop()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_invalid_input_is_rejected_without_affecting_other_connections(
     background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

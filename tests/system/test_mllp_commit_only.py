@@ -13,7 +13,7 @@ from tests.system.process import Gateway
 from tests.system.waiting import Background, until
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_restart_does_not_repeat_committed_messages(
     background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

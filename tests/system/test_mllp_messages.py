@@ -58,7 +58,6 @@ def dissect(folder: Path, frames: list[bytes]) -> list[list[str]]:
     return [line.split("\t") for line in done.stdout.decode(errors="replace").splitlines()]
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_messages_pass_unchanged_and_wireshark_parses_all_output(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]

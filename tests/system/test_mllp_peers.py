@@ -19,7 +19,6 @@ def test_all_messages_are_acknowledged_and_arrive_in_order(
     exchange(tmp_path, background, make_gateway)
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_no_acknowledged_message_is_lost_despite_network_faults(

@@ -43,7 +43,6 @@ def site(port: int) -> dict[str, Any]:
     }
 
 
-@pytest.mark.long
 def test_restart_resumes_where_the_journal_ends(tmp_path: Path, make_gateway: Callable[..., Gateway]) -> None:
     require("asyncua")
 
@@ -82,7 +81,6 @@ def ramp_in(state: Path) -> list[tuple[float, Cause]]:
     ]
 
 
-@pytest.mark.long
 def test_history_backfill_completes_despite_a_kill(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -139,7 +139,6 @@ def test_client_writes_and_reads_event_history_across_a_restart(
     until(lambda: state_of(gateway, "link mes:certificate ends") == "cleared", "the alarm to clear")
 
 
-@pytest.mark.long
 def test_an_alarm_of_the_plant_is_acknowledged_by_a_client(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

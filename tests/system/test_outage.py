@@ -45,7 +45,6 @@ def check_rows(received: list[Any], *, unit: int, plant: Plant) -> None:
 # Broker outages
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("live_first", [False, True])
@@ -104,7 +103,6 @@ def wide(background: Background) -> Plant:
     return plant
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_a_full_buffer_drops_the_oldest_and_counts_them(
@@ -158,7 +156,6 @@ def test_a_full_buffer_drops_the_oldest_and_counts_them(
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.long
 def test_thinned_buffer_covers_the_outage_and_reports_each_gap(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -199,7 +196,6 @@ def test_thinned_buffer_covers_the_outage_and_reports_each_gap(
         print(f"{removed} scans thinned out, {reported} values counted at the gaps")
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_spill_rule_writes_only_unacknowledged_messages_to_disk(
@@ -261,7 +257,6 @@ def test_spill_rule_writes_only_unacknowledged_messages_to_disk(
         )  # some of the twenty may have been received without being acknowledged
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_full_blocking_buffer_pauses_reading_and_resumes_automatically(
@@ -310,7 +305,6 @@ def plant_reads(plant: Plant, gateway: Gateway) -> int:
 # Rejected messages
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_rejected_topic_is_quarantined_and_other_topics_flow(
@@ -336,7 +330,6 @@ def test_rejected_topic_is_quarantined_and_other_topics_flow(
         assert "not authorized" in gateway.log.lower()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
@@ -388,7 +381,6 @@ def set_password(file: Path, user: str, password: str) -> None:
     subprocess.run([program, "-c", "-b", str(file), user, password], check=True, capture_output=True)
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_rejected_credentials_are_logged_once_and_nothing_is_lost(

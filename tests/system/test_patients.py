@@ -23,7 +23,6 @@ def patients(gateway: Gateway, *args: str) -> str:
     return done.stdout
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_results_belong_to_the_patient_assigned_to_the_monitor(

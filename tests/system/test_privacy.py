@@ -168,7 +168,7 @@ def plant_by_dicom(folder: Path, port: int) -> None:
     assert NUMBER.encode() in printed_by_process(*search), "an authorised user explicitly requested it"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_no_gateway_output_contains_patient_data(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

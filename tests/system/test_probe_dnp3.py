@@ -17,7 +17,6 @@ from tests.system.process import Gateway
 pytestmark = pytest.mark.kills
 
 
-@pytest.mark.long
 def test_probe_reads_files_and_attributes_and_sets_the_time(
     tmp_path: Path, make_gateway: Callable[..., Gateway], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -48,7 +47,6 @@ def test_probe_reads_files_and_attributes_and_sets_the_time(
         assert code == 1, output
 
 
-@pytest.mark.long
 def test_probe_uses_a_link_from_a_configuration(tmp_path: Path, make_gateway: Callable[..., Gateway]) -> None:
     port = free_port()
     start(make_gateway(site(port, tmp_path / "nothing")))

@@ -66,7 +66,6 @@ def command(gateway, *arguments):
     return result.stdout + result.stderr
 
 
-@pytest.mark.long
 def test_each_cycle_is_one_message_and_an_audited_acknowledgement(press, tmp_path, make_gateway):
     require("paho")
     with mosquitto(tmp_path) as broker:
@@ -96,7 +95,6 @@ def test_each_cycle_is_one_message_and_an_audited_acknowledgement(press, tmp_pat
     assert gateway.stop()[0] == 0
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_every_acknowledged_part_is_a_row_in_postgresql_despite_kills(press, tmp_path, make_gateway):
     with postgres() as server:
@@ -128,7 +126,6 @@ def test_every_acknowledged_part_is_a_row_in_postgresql_despite_kills(press, tmp
     assert list(dict.fromkeys(rows[2:])) == [(serial, serial * 2) for serial in range(1, 9)]
 
 
-@pytest.mark.long
 def test_a_dead_device_raises_an_alarm_and_its_trigger_is_served_later(press, background, make_gateway):
     wire = Wire(background, press.port)
     wire.start()
@@ -151,7 +148,6 @@ def test_a_dead_device_raises_an_alarm_and_its_trigger_is_served_later(press, ba
     ]
 
 
-@pytest.mark.long
 def test_a_full_disk_holds_back_the_acknowledgement(press, small_disk, make_gateway):
     config = site(press.port, acknowledge="press/ack")
     gateway = make_gateway({**config, "journal": {"directory": str(small_disk)}})
@@ -171,7 +167,6 @@ def test_a_full_disk_holds_back_the_acknowledgement(press, small_disk, make_gate
     assert stored == set(range(1, serial + 1))
 
 
-@pytest.mark.long
 def test_opc_ua_tags_are_read_although_they_have_not_changed(make_gateway):
     async def main():
         async with machine() as server:
@@ -217,7 +212,6 @@ STATIONS = {  # the keys of the server, its exposure, the device, and the two po
 }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("driver", STATIONS)
 def test_a_station_is_interrogated_for_a_record(driver, press, make_gateway):
     """The station is a second gateway, which exposes the press."""

@@ -20,7 +20,7 @@ from tests.system.process import Gateway
 from tests.system.waiting import Background, until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.kills, pytest.mark.long]
+pytestmark = pytest.mark.kills
 
 
 def command(gateway: Gateway, *arguments: str) -> str:

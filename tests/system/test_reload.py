@@ -82,7 +82,6 @@ def test_a_reload_restarts_only_what_changed(
         assert gateway.log.count("task crashed") == 0
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_reload_keeps_the_backlog_and_messages_in_flight(
@@ -124,7 +123,6 @@ def test_reload_keeps_the_backlog_and_messages_in_flight(
         assert in_flight > 8
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_topic_change_loses_no_values(
@@ -202,7 +200,6 @@ def test_invalid_configuration_is_rejected_and_previous_one_stays_active(
     assert gateway.stop()[0] == 0
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_removed_rule_keeps_its_backlog_and_logs_it(
     make_gateway: Callable[..., Gateway], plant: Plant

@@ -44,7 +44,7 @@ def post(client, device, value, age_s=0):
     return response.status
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_webhook_keeps_its_connection_and_never_returns_to_an_older_record(make_gateway):
     port = free_port()
     devices = {name: {"time": "t", "tags": TAGS} for name in ("kept", "changed", "removed")}
@@ -81,7 +81,6 @@ def test_webhook_keeps_its_connection_and_never_returns_to_an_older_record(make_
     assert published(gateway, "changed")[:3] == [(1, "good"), (None, "bad/not-yet-read"), (99, "good")]
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_mqtt_link_adopts_devices_and_patterns_without_reconnecting(tmp_path, make_gateway):
     def publish(topic, payload, *options):

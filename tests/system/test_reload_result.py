@@ -10,7 +10,7 @@ import pytest
 
 from tests.system.process import Gateway, until
 
-pytestmark = [pytest.mark.kills, pytest.mark.long]
+pytestmark = pytest.mark.kills
 
 CONFIG = {"version": 1, "gateway": {"name": "gw1"}, "http": {"listen": "127.0.0.1:0"}}
 

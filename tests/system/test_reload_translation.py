@@ -68,7 +68,6 @@ def late(listener: PahoListener, topic: str) -> list[ReceivedMessage]:
     return [message for message in listener.on(topic) if message.json.get("h")]
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_send_time_corrections_apply_to_backlog_and_values_arrive_once(rig: Any, plant: Plant) -> None:
@@ -107,7 +106,6 @@ def test_send_time_corrections_apply_to_backlog_and_values_arrive_once(rig: Any,
     assert {*texts} == {"auto"}, "the backlog has the old text"
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_ten_corrections_under_load_lose_no_value_and_no_link(
@@ -148,7 +146,6 @@ def test_ten_corrections_under_load_lose_no_value_and_no_link(
             assert served - len(counts) <= 1, "the last one may have been on its way"
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_reverting_a_topic_with_a_backlog_does_not_block_delivery(rig: Any) -> None:
@@ -169,7 +166,6 @@ def test_reverting_a_topic_with_a_backlog_does_not_block_delivery(rig: Any) -> N
     assert counts[-1] == max(counts), "an old value came last"
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_changed_expression_does_not_alter_journalled_values(rig: Any) -> None:
@@ -202,7 +198,6 @@ def test_changed_expression_does_not_alter_journalled_values(rig: Any) -> None:
     assert sorted(counts) == list(range(1, len(counts) + 1)), "a value is missing"
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_topic_corrected_while_stopped_applies_to_the_backlog(rig: Any) -> None:

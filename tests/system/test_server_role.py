@@ -84,7 +84,6 @@ def registers(client: ModbusTcpClient, address: int, count: int) -> list[int] | 
     return response.exception_code if response.isError() else response.registers
 
 
-@pytest.mark.long
 def test_registers_show_current_point_values(plant: Plant, served: tuple[Gateway, ModbusTcpClient]) -> None:
     gateway, client = served
     plant._write(1, 104, 4321)
@@ -102,7 +101,6 @@ def test_registers_show_current_point_values(plant: Plant, served: tuple[Gateway
     assert 'gateway_server_connections{server="hmi"} 1' in gateway.get("/metrics").body.decode()
 
 
-@pytest.mark.long
 def test_bad_value_gives_sentinel_or_exception_instead_of_stale_value(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
@@ -182,7 +180,6 @@ def test_mbpoll_reads_and_writes_it(plant: Plant, served: tuple[Gateway, ModbusT
     assert read.returncode == 0
 
 
-@pytest.mark.long
 def test_many_clients_and_pipelined_requests(plant: Plant, served: tuple[Gateway, ModbusTcpClient]) -> None:
 
     gateway, _client = served
@@ -211,7 +208,6 @@ def test_many_clients_and_pipelined_requests(plant: Plant, served: tuple[Gateway
             plug.close()
 
 
-@pytest.mark.long
 def test_a_reload_keeps_the_server_unless_it_changed(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
@@ -230,7 +226,6 @@ def test_a_reload_keeps_the_server_unless_it_changed(
     fresh.close()
 
 
-@pytest.mark.long
 def test_unrelated_reload_keeps_clients_and_moved_device_is_still_served(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
@@ -255,7 +250,6 @@ def test_unrelated_reload_keeps_clients_and_moved_device_is_still_served(
     fresh.close()
 
 
-@pytest.mark.long
 def test_exposing_a_removed_tag_fails_the_reload_and_server_continues(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:

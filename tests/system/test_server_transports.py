@@ -157,7 +157,6 @@ def test_tls_roles_get_only_their_configured_access(plant: Plant, served: Served
     viewer.close()
 
 
-@pytest.mark.long
 def test_idle_udp_client_is_evicted_for_a_new_one(plant: Plant, served: Served) -> None:
     for value in range(900, 905):  # the limit is two, and UDP clients never disconnect
         client = ModbusUdpClient(LOOPBACK, port=served.gateway.server_port("udp"), timeout=scaled_timeout(5))
@@ -168,7 +167,6 @@ def test_idle_udp_client_is_evicted_for_a_new_one(plant: Plant, served: Served) 
     assert served.gateway.server("udp")["refused_total"] == 0
 
 
-@pytest.mark.long
 def test_rtu_over_tcp(plant: Plant, served: Served) -> None:
     client = ModbusTcpClient(
         LOOPBACK,
@@ -181,7 +179,6 @@ def test_rtu_over_tcp(plant: Plant, served: Served) -> None:
     client.close()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("mode", ["rtu", "ascii"])
 def test_a_slave_on_a_serial_line(mode: str, plant: Plant, served: Served) -> None:
     line = served.lines[mode]
@@ -198,7 +195,6 @@ def test_a_slave_on_a_serial_line(mode: str, plant: Plant, served: Served) -> No
     client.close()
 
 
-@pytest.mark.long
 def test_master_can_change_the_ascii_delimiter(served: Served) -> None:
     change = ascii_.encode(UNIT, bytes.fromhex("08 0003 2300"))  # to "#", clause 6.8.1
     unknown = ascii_.encode(UNIT, bytes.fromhex("63"))
@@ -217,7 +213,6 @@ def _read_line(wire: Any) -> bytes:
     return received
 
 
-@pytest.mark.long
 def test_a_slave_among_others_answers_only_for_itself(plant: Plant, served: Served) -> None:
     """mbpoll sends requests on a line that also carries another slave's recorded traffic."""
     line = served.lines["rtu"]

@@ -48,7 +48,6 @@ def test_desired_value_is_written_and_reported(
         assert cloud.shadow.delta == {}
 
 
-@pytest.mark.long
 def test_stale_desired_value_requires_confirmation(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -84,7 +83,6 @@ def test_stale_desired_value_requires_confirmation(
         until(lambda: (cloud.talk().reported, cloud.shadow.delta) == ({"sp": 80}, {}), "both agree")
 
 
-@pytest.mark.long
 def test_local_command_updates_the_desired_value(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -108,7 +106,6 @@ def test_local_command_updates_the_desired_value(
         assert plant.writes == [(1, 100, 70)]
 
 
-@pytest.mark.long
 def test_documents_are_files_on_the_gateway(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -130,7 +127,6 @@ def test_documents_are_files_on_the_gateway(
         )
 
 
-@pytest.mark.long
 def test_shadow_converges_after_broker_loses_its_state(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -61,7 +61,7 @@ def test_opendnp3_receives_changes_and_sends_controls(tmp_path: Path) -> None:
             master.close()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_probe_reports_timeouts_and_rejections(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
     with simulator(str(tmp_path), "--listen", "127.0.0.1:0", protocol="dnp3") as running:
@@ -72,7 +72,7 @@ def test_probe_reports_timeouts_and_rejections(tmp_path: Path) -> None:
     assert "outstation 12, polled by master 1: no response within 5 s" in str(timed_out.exception)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_probe_exits_on_broken_pipe(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
 
@@ -94,7 +94,6 @@ def test_probe_exits_on_broken_pipe(tmp_path: Path) -> None:
         asyncio.run(poll(running.port))
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_a_gateway_finds_both_outstations_behind_one_port(
     tmp_path: Path, make_gateway: Callable[..., Gateway]

@@ -68,7 +68,6 @@ def running_gateway(gateway: Gateway) -> Iterator[None]:
         gateway.kill()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_gateway_reads_machine_simulated_from_its_configuration(
@@ -102,7 +101,7 @@ def test_gateway_reads_machine_simulated_from_its_configuration(
         until(lambda: len(values()) == 12, "it has the certificate that the gateway trusts")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_probe_browses_and_writes_the_simulator(tmp_path: Path, site: Path) -> None:
     with simulator(str(site), "--listen", "127.0.0.1:0", protocol="opcua", folder=tmp_path) as running:
 

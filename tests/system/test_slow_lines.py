@@ -28,7 +28,6 @@ LINES = {"8 kbit/s": (1_000, SMALL_BYTES), "20 kbit/s": (2_500, SMALL_BYTES), "s
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_slow_links_run_ten_minutes_without_disconnects_or_duplicates(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
@@ -85,7 +84,6 @@ def test_slow_links_run_ten_minutes_without_disconnects_or_duplicates(
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.long
 def test_alarms_are_not_delayed_by_data_queued_at_a_higher_rate(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -129,7 +127,6 @@ def test_alarms_are_not_delayed_by_data_queued_at_a_higher_rate(
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.long
 def test_plan_predicts_the_data_usage(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

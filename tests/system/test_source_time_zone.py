@@ -22,7 +22,7 @@ cases: [{name: none, example: computed, given: ["MSH|^~\\\\&|||||||ADT^A01"], ex
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_source_time_zone_is_applied_and_missing_one_is_reported(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

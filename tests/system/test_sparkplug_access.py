@@ -25,7 +25,6 @@ WRITE = "topic write spBv1.0/north/+/gw/#\n"
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_a_wrong_acl_keeps_the_backlog_and_a_write_only_acl_delivers_it(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

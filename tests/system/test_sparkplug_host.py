@@ -39,7 +39,6 @@ def primary_host(port: int) -> Iterator[PrimaryHost]:
         yield host
 
 
-@pytest.mark.long
 def test_a_host_whose_will_is_older_than_its_birth_misses_nothing(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -111,7 +111,6 @@ def received_rows(host: Host, device: str) -> dict[int, dict[str, Any]]:
     return rows
 
 
-@pytest.mark.long
 def test_10_000_metrics_have_no_gap_across_rebirth_and_kill(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -149,7 +148,6 @@ def test_10_000_metrics_have_no_gap_across_rebirth_and_kill(
         assert names["Gateway/Name"] == "gw"
 
 
-@pytest.mark.long
 def test_cuts_and_kills_lose_nothing_that_was_committed(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -205,7 +203,6 @@ def test_cuts_and_kills_lose_nothing_that_was_committed(
                 assert not wrong_values(f"d{unit}", row, unit=unit, served=plant.counts[unit])
 
 
-@pytest.mark.long
 def test_values_wait_for_primary_host_and_survive_host_and_broker_outages(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -259,7 +256,6 @@ def test_values_wait_for_primary_host_and_survive_host_and_broker_outages(
         assert counts == list(range(counts[0], counts[-1] + 1))
 
 
-@pytest.mark.long
 def test_node_selects_the_broker_with_the_primary_host(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
@@ -276,7 +272,6 @@ def test_node_selects_the_broker_with_the_primary_host(
         assert host.said[0]["bdSeq"] == 1  # one connection was abandoned
 
 
-@pytest.mark.long
 def test_host_writes_permitted_tags_and_sees_device_deaths_and_births(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -322,7 +317,6 @@ def test_host_writes_permitted_tags_and_sees_device_deaths_and_births(
         assert host.faults == []
 
 
-@pytest.mark.long
 def test_backlog_of_a_renamed_tag_is_set_aside_until_the_name_is_restored(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -365,7 +359,6 @@ def test_backlog_of_a_renamed_tag_is_set_aside_until_the_name_is_restored(
         assert host.faults == []
 
 
-@pytest.mark.long
 def test_example_configuration_runs_and_accepts_a_command(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

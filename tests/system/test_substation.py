@@ -18,7 +18,6 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 EXAMPLE = ROOT / "configs" / "substation"
 
 
-@pytest.mark.long
 def test_control_centre_reads_and_switches_devices_of_two_protocols(
     make_gateway: Callable[..., Gateway],
 ) -> None:

@@ -83,7 +83,6 @@ def test_mutual_tls_works_and_certificate_errors_are_reported(
         assert gateway.stop()[0] == 0
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_expired_certificate_is_reported(
@@ -101,7 +100,7 @@ def test_expired_certificate_is_reported(
         assert gateway.log.count("link is down") <= 2  # not logged on every retry
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_invalid_pem_file_aborts_startup_with_one_line(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:

@@ -17,7 +17,6 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 EXAMPLE = ROOT / "configs" / "waterworks"
 
 
-@pytest.mark.long
 def test_control_room_reads_and_controls_devices_of_two_protocols(
     make_gateway: Callable[..., Gateway],
 ) -> None:

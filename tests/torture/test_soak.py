@@ -11,7 +11,7 @@ from tests.torture.soak import WARM_UP, Sample, Soak, growth
 pytestmark = pytest.mark.simulation
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_six_cycles_of_outages_cause_no_leak_or_loss(tmp_path: Path) -> None:
     soaked = Soak(tmp_path, seed=3, cycle_hours=0.5, scan="30s").run(cycles=6)
     assert not soaked.faults, "\n".join(soaked.faults)

@@ -157,7 +157,6 @@ def test_dnp3_leaves_the_events_in_the_outstation(tmp_path):
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_iec104_never_starts_data_transfer(tmp_path):
     async def main(tap):
         async with running(tmp_path) as rig:
@@ -193,7 +192,6 @@ def test_a_board_responds(tmp_path):
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_s7_reads_a_tag(tmp_path):
     async def main(port):
         link = {"driver": "s7", "host": f"127.0.0.1:{port}"}
@@ -210,7 +208,7 @@ def test_s7_reads_a_tag(tmp_path):
         asyncio.run(main(port))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_logix_reads_a_tag(tmp_path):
     async def main():
         async with serve_logix(LogixController({"Speed": "REAL"})) as port, running(tmp_path) as rig:
@@ -224,7 +222,7 @@ def test_logix_reads_a_tag(tmp_path):
     asyncio.run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_can_listens_and_sends_no_frame(tmp_path):
     async def main(master, port):
         link, written = (
@@ -251,7 +249,6 @@ def test_can_listens_and_sends_no_frame(tmp_path):
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_opcua_logs_in_reads_and_pins_no_certificate(tmp_path):
     from tests.drivers.opcua.asyncua_server import machine
 
@@ -327,7 +324,7 @@ def test_snmp_reads_the_tags_of_a_device(tmp_path):
     asyncio.run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_bacnet_verifies_the_instance_and_reads_a_tag(tmp_path):
     from drivers.bacnet.tools.simulated_device import SimulatedDevice
     from drivers.bacnet.tools.simulated_network import SimulatedNetwork

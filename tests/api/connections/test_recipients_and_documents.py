@@ -129,7 +129,7 @@ def http(status, body):
     return f"HTTP/1.1 {status} Classified\r\nContent-Length: {len(data)}\r\n\r\n".encode() + data
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_fhir_reads_the_metadata_and_shows_no_body(tmp_path):
     def respond(request):
         if request.startswith(b"GET /r4/metadata"):
@@ -153,7 +153,7 @@ def test_fhir_reads_the_metadata_and_shows_no_body(tmp_path):
         asyncio.run(main(peer))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_dicom_sends_an_echo(tmp_path):
     from pynetdicom import AE
     from pynetdicom.sop_class import Verification

@@ -162,7 +162,7 @@ SLOW_ENTRIES = {
 }
 
 
-@pytest.mark.parametrize("entries", [ENTRIES, pytest.param(SLOW_ENTRIES, marks=pytest.mark.long)])
+@pytest.mark.parametrize("entries", [ENTRIES, pytest.param(SLOW_ENTRIES, marks=pytest.mark.integration)])
 def test_the_banner_of_another_service_fails_and_is_not_shown(tmp_path, entries):
     async def main(peer):
         async with running(tmp_path) as rig:

@@ -57,7 +57,7 @@ def health_command(container):
     return result.exit_code, json.loads(result.output)["status"]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_an_empty_volume_starts_stays_alive_with_a_dead_device_and_stops_cleanly(tmp_path):
     with entry_point(tmp_path) as container:
         assert [create_administrator(container), create_administrator(container)] == [200, 409]
@@ -101,7 +101,7 @@ def test_the_setup_address_is_the_published_one(tmp_path, monkeypatch):
     assert "A published port does not reach" in "\n".join(invitation(tmp_path, "http://127.0.0.1:8081"))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_an_invalid_configuration_ends_the_container_with_its_errors(tmp_path):
     configure(tmp_path, version=7)
     with entry_point(tmp_path) as container:
@@ -109,7 +109,7 @@ def test_an_invalid_configuration_ends_the_container_with_its_errors(tmp_path):
         assert "found version 7, expected version: 1" in container.log
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_the_console_keeps_its_address_after_a_factory_reset(tmp_path):
     with entry_point(tmp_path) as container:
         assert create_administrator(container) == 200
@@ -131,7 +131,7 @@ def test_the_console_keeps_its_address_after_a_factory_reset(tmp_path):
         until(accepts_the_code, lambda: container.log)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_configured_processes_run_and_end_when_the_gateway_dies(tmp_path):
     address = ("127.0.0.1", free_port())
     cluster = {"name": "plant", "member": 1, "members": {1: f"127.0.0.1:{free_port()}"}}
@@ -157,7 +157,7 @@ def test_configured_processes_run_and_end_when_the_gateway_dies(tmp_path):
         assert "program=storage" not in container.log
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.timeout(300)
 def test_a_fleet_installs_a_configuration_and_rolls_it_back_after_a_crash(tmp_path):
     config = configure(tmp_path)

@@ -91,7 +91,6 @@ def test_kill_loses_no_message(tmp_path):
     assert values[-1][1].startswith("uncertain")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
 @pytest.mark.parametrize("how", ["kill", "stop"])
 def test_repeated_restarts_under_load(tmp_path, version, how):
@@ -112,7 +111,6 @@ def test_repeated_restarts_under_load(tmp_path, version, how):
         assert len(values) == 12_001
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("is_persistent", [True, False])
 def test_broker_restart(tmp_path, is_persistent):
     with running(tmp_path, broker_config="persistence true" * is_persistent) as (broker, gateway):
@@ -142,7 +140,6 @@ def test_broker_restart(tmp_path, is_persistent):
     )
 
 
-@pytest.mark.long
 def test_reload_unsubscribes_a_removed_topic(tmp_path):
     with running(tmp_path, broker_config="log_type all") as (broker, gateway):
         config = site(broker.port, topic="in/other")

@@ -72,7 +72,6 @@ def test_queue_of_an_earlier_run_arrives_complete_and_flagged(broker, version, t
     asyncio.run(main())
 
 
-@pytest.mark.long
 @reaches("gateway.client.mqtt.link.MESSAGE_BYTES_MAX")
 @VERSIONS
 def test_oversized_messages_are_skipped_in_bounded_memory(broker, version, tmp_path):

@@ -355,7 +355,7 @@ def test_batch_time_must_be_close_to_the_local_clock() -> None:
     assert prepares(council, 3)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_client_or_primary_cannot_exhaust_memory_of_others() -> None:
     council = PbftGroup(puppets=(1,))
     requests = council.cores[2]._requests
@@ -369,7 +369,7 @@ def test_client_or_primary_cannot_exhaust_memory_of_others() -> None:
     assert not prepares(council, 3)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_honest_primary_keeps_batches_within_the_size_limit() -> None:
     council = PbftGroup()
     for size in (1 << 20, 4 << 20):

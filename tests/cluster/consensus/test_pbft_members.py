@@ -111,7 +111,7 @@ def test_group_cannot_shrink_below_four_members() -> None:
     assert roll.apply_votes([membership_vote(member, (4, False)) for member in FOUR], FOUR, 1) == FOUR
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_era_change_completes_after_a_restart() -> None:
     """All members restart, either before or after a quorum is known to have the era's final state."""
     for waits in (0, 1, 2, 3, 4):

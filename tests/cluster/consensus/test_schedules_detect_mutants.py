@@ -104,7 +104,7 @@ def run_seeds(algorithm: str) -> None:
             RandomSchedule(seed, algorithm, members=3 if seed % 3 else 5).run(STEPS)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "wrong",
     [

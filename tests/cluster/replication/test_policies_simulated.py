@@ -19,7 +19,7 @@ LONG = {"auto_tune", "priority", "adaptive", "predictive"}
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(policy, marks=[pytest.mark.long] * (policy in LONG)) for policy in GOALS]
+    "name", [pytest.param(policy, marks=[pytest.mark.integration] * (policy in LONG)) for policy in GOALS]
 )
 def test_policy_beats_any_fixed_choice_on_its_intended_demand(name) -> None:
     results = trials.on_intended_demand(name)
@@ -27,7 +27,7 @@ def test_policy_beats_any_fixed_choice_on_its_intended_demand(name) -> None:
         assert results[metric] <= most, results
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("demand", OTHERS)
 def test_policies_are_only_slightly_worse_on_other_demand(demand) -> None:
     results = trials.on_other_demand(demand)

@@ -100,7 +100,6 @@ async def check_real_restore(engine, save, restore):
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_with_a_restored_etcd(tmp_path):
     async def run(etcd):
         file = tmp_path / "saved.db"

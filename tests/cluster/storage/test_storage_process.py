@@ -130,7 +130,6 @@ def test_gateway_process_does_not_load_grpc(site: tuple[Members, Storage]) -> No
     assert "cygrpc" not in Path(f"/proc/{gateway.pid}/maps").read_text()
 
 
-@pytest.mark.long
 def test_platform_stops_cleanly_and_restarts(site: tuple[Members, Storage]) -> None:
     _, storage = site
     storage.metadata()

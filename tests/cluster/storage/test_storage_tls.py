@@ -46,7 +46,6 @@ def is_served(channel: grpc.Channel) -> bool:
     return True
 
 
-@pytest.mark.long
 def test_generated_certificate_is_replaced_by_the_configured_one(site: tuple[Members, Storage]) -> None:
     members, storage = site
     generated = (members.gateways[1].state / "storage-files/authority.pem").read_bytes()

@@ -104,7 +104,6 @@ def steps(tmp_path: Path) -> Path:
     return file
 
 
-@pytest.mark.long
 def test_grpc_js_does_each_operation(storage: Storage, steps: Path) -> None:
     modules = CLIENTS / "javascript/package.json"
     target = storage.address, *storage.credentials()

@@ -67,7 +67,7 @@ def test_the_rule_is_adjusted_and_stays_valid(before, rename, after, tmp_path):
     assert not check(tmp_path / "gateway.yaml", kinds()).errors
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_any_two_patterns_select_the_same_tags_or_the_rename_is_refused():
     tags = ["a/temp", "a/x", "a/p1", "a/p2", "b/temp", "pump-1/speed", "pump-2/speed"]
     renames = TEMP, op("rename", "devices.a.tags.x", "tx"), op("rename", "devices.a", "pump-a")

@@ -50,7 +50,7 @@ def test_a_site_without_can_imports_nothing_and_starts_no_thread(tmp_path: Path)
     assert threads == 1
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_network_interface_needs_neither_python_can_nor_cantools(tmp_path: Path) -> None:
     (tmp_path / "a.dbc").write_text('BU_: A\nBO_ 1 A: 8 A\n SG_ S : 0|8@1+ (1,0) [0|0] "" Vector__XXX\n')
     link = "links: {b: {driver: can, channel: can0, database: a.dbc}}"

@@ -209,7 +209,7 @@ def test_write_only_object_is_reported_as_skipped() -> None:
     ]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("file", sorted(CORPUS.glob("*/*.[dD][bB][cC]")), ids=lambda file: file.name)
 def test_imported_maps_give_the_values_of_cantools(tmp_path: Path, file: Path) -> None:

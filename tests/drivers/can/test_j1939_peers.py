@@ -118,7 +118,6 @@ async def _commands(node: Node, channel: str) -> None:
             assert received == [pgn, GATEWAY, "ff" * 99 + "2a"]
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.parametrize(("name", "state"), [(LOW, 3), (HIGH, 2)])
 def test_the_lower_name_keeps_an_address(wire: tuple[Node, str], name: int, state: int) -> None:

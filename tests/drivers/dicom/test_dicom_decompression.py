@@ -63,7 +63,7 @@ def test_lossless_images_equal_the_original_and_keep_their_attributes(tmp_path, 
         ("dcmdjpeg", "SC_rgb_dcmtk_+eb+cr"),
         ("dcmdjpeg", "SC_rgb_jpeg_gdcm"),
         ("dcmdjpeg", "SC_rgb_small_odd_jpeg"),
-        pytest.param("dcmdjpeg", "examples_ybr_color", marks=pytest.mark.long),
+        pytest.param("dcmdjpeg", "examples_ybr_color", marks=pytest.mark.integration),
         ("dcmdjpls", "SC_rgb_jls_lossy_line"),
         ("dcmdrle", "SC_rgb_rle_16bit_2frame"),
     ],
@@ -107,7 +107,7 @@ def test_icons_are_decompressed_and_offset_tables_removed(tmp_path):
     assert "ExtendedOffsetTable" not in image
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_frames_are_written_one_at_a_time(tmp_path):
     image = dcmread(FILES / "MR_small_jpeg_ls_lossless.dcm")
     image.PixelData, image.NumberOfFrames = encapsulate([first_frame(image)] * 2000), 2000
@@ -176,7 +176,7 @@ def test_check_names_the_missing_extra(monkeypatch):
 @pytest.mark.parametrize(
     ("accepted", "is_enabled"),
     [
-        pytest.param([IMPLICIT], True, marks=pytest.mark.long),
+        pytest.param([IMPLICIT], True, marks=pytest.mark.integration),
         ([IMPLICIT, JPEG_LS], True),
         ([IMPLICIT], False),
     ],
@@ -204,7 +204,7 @@ def test_only_archives_that_need_it_get_decompressed_images(tmp_path, monkeypatc
     assert list(tmp_path.iterdir()) == [path]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("drivers.dicom.child.decompressor.FRAME_TIMEOUT_S")
 def test_decoders_that_hang_or_crash_are_replaced(tmp_path, monkeypatch):
     source, target = FILES / "MR_small_RLE.dcm", tmp_path / "out.dcm"

@@ -55,7 +55,7 @@ def run_python(*arguments):
     return done.stdout.split()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_configuration_imports_the_types_of_its_sources_and_no_other_driver(tmp_path):
     (tmp_path / "gateway.yaml").write_text(SITE)
     modules = run_python(LOAD_SITE, tmp_path)
@@ -63,7 +63,7 @@ def test_configuration_imports_the_types_of_its_sources_and_no_other_driver(tmp_
     assert [name for name in modules if ".dicom." not in name and not name.endswith(".plugin")] == []
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_libraries_work_with_deferred_and_compacted_tables():
     run_python(USE_LIBRARIES)
 

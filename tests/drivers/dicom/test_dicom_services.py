@@ -13,7 +13,7 @@ from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import services
 from tests.peers import require
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 
 @pytest.fixture(autouse=True)

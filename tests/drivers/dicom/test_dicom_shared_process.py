@@ -202,7 +202,7 @@ def first_pdus(send: Callable[[bytes], None], count: int) -> Callable[[bytes], N
     return lambda pdu: None if next(left, None) is None else send(pdu)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_crash_counts_only_against_the_object_that_repeats_it(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -233,7 +233,7 @@ def test_a_crash_counts_only_against_the_object_that_repeats_it(
     asyncio.run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_hung_process_is_replaced_but_a_slow_archive_is_no_hang(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -78,11 +78,17 @@ def test_success_and_warnings_complete_a_transfer_and_a7xx_is_retried(tmp_path: 
     ("failure", "reason", "ids", "expected"),
     [
         (0xA700, "A700", "aaabaca", OVERTAKEN),
-        pytest.param(0x0213, "0213", "aaabaca", OVERTAKEN, marks=pytest.mark.long),
+        pytest.param(0x0213, "0213", "aaabaca", OVERTAKEN, marks=pytest.mark.integration),
         pytest.param(
-            "abort", "was lost", "aaaaadddddd", [*["waits"] * 4, "refused", *OUTAGE], marks=pytest.mark.long
+            "abort",
+            "was lost",
+            "aaaaadddddd",
+            [*["waits"] * 4, "refused", *OUTAGE],
+            marks=pytest.mark.integration,
         ),
-        pytest.param("hang", "within 2 s", "aaaaaabaca", [*OUTAGE, *OVERTAKEN[3:]], marks=pytest.mark.long),
+        pytest.param(
+            "hang", "within 2 s", "aaaaaabaca", [*OUTAGE, *OVERTAKEN[3:]], marks=pytest.mark.integration
+        ),
     ],
 )
 def test_object_is_rejected_only_if_others_succeed(

@@ -124,7 +124,7 @@ def test_early_response_ends_the_upload() -> None:
     assert "rejected: the archive responded with 413" in send(script, outgoing(padding=30_000_000))[0]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_archive_that_stops_reading_times_out() -> None:
     script = endless(b"HTTP/1.1 200 OK\r\nA: ", b"a", pause_s=0.02)
     assert send(script, outgoing(padding=30_000_000), timeout="300ms")[0].startswith("retry: ")
@@ -149,7 +149,7 @@ def test_probe(response, code, text) -> None:
     assert (min(result.exit_code, 1), text in result.output + str(result.exception)) == (code, True)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_connection_tests(tmp_path) -> None:
     async def main(port: int) -> None:
         archive = {"driver": "dicomweb", "url": f"http://127.0.0.1:{port}", "token_file": "credential:t"}

@@ -24,7 +24,7 @@ from tests.system.document_rig import PLANTED
 from tests.system.waiting import LOOPBACK, until
 from tests.timeouts import scaled_timeout
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.integration
 
 
 @contextmanager

@@ -48,7 +48,7 @@ def assert_same(ours: dict, theirs: dict) -> None:
             assert attribute.get("InlineBinary") == theirs[tag].get("InlineBinary"), tag
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "path", [*(IMAGE.with_name(f"{name}.dcm") for name in SAMPLES), *NAMES], ids=lambda path: path.stem
 )

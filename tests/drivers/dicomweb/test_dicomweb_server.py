@@ -67,7 +67,6 @@ def test_dicomweb_client_stores_searches_and_retrieves(site) -> None:
     assert viewer.retrieve_instance("1.2.1", "1.2.1.2", "1.2.1.2.1") == sent[2]
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_dicomweb_client_retrieves_frames_metadata_and_bulk_data(site) -> None:
     require("dicomweb-client")
@@ -209,7 +208,7 @@ def test_reads_and_searches_are_audited_before_the_response(site) -> None:
     assert records[1]["id"]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_implicit_vr_is_converted_unless_the_stored_syntax_is_requested(site) -> None:
     data, path = sample("MR_small_implicit.dcm")
     site.store(data)
@@ -220,7 +219,7 @@ def test_implicit_vr_is_converted_unless_the_stored_syntax_is_requested(site) ->
     assert site.get(path, Accept="image/jpeg").status == 406
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_compressed_frames_are_served_as_stored(site) -> None:
     from pydicom.encaps import generate_frames
 
@@ -307,7 +306,7 @@ def test_client_that_closes_its_side_gets_the_response(site) -> None:
             assert file.read().startswith(b"HTTP/1.1 200 ")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_unreadable_object_from_another_source_does_not_break_its_study(tmp_path: Path) -> None:
     data_set = dcmread(io.BytesIO(image(35, 1, 2)))
     data_set.file_meta.TransferSyntaxUID = "1.2.840.10008.1.2"
@@ -331,7 +330,7 @@ def test_unreadable_object_from_another_source_does_not_break_its_study(tmp_path
             site.get("/studies/1.2.35", Accept=explicit)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_metadata_of_big_endian_pixels_of_32_bits(site) -> None:
     data, path = sample("rtdose_expb.dcm")
     site.store(data)

@@ -63,7 +63,7 @@ def test_points_are_found_by_list_and_by_range(group: int) -> None:
     assert read_points(data, span(group, 5, 10, 1)) == [(6, 3), (8, 4), (10, 5)]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("group", [20, 21])
 @pytest.mark.parametrize("indexes", [(4,), range(4, 6)])
 def test_many_small_reads_do_not_scan_every_point(group: int, indexes: tuple[int, ...] | range) -> None:

@@ -408,7 +408,7 @@ def test_events_are_confirmed_once_they_are_on_disk() -> None:
     run_driver(site(), script)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_stalled_journal_stops_polls_and_unsolicited_responses() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)

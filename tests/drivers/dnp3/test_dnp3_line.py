@@ -325,7 +325,7 @@ def simulate(seed: int, **options: bool) -> LinkSimulation:
     return line
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
 @seeds(1, of=5, name="block")
 def test_every_event_arrives_and_repeats_only_after_a_missing_confirm(block: int, is_noisy: bool) -> None:
@@ -335,7 +335,7 @@ def test_every_event_arrives_and_repeats_only_after_a_missing_confirm(block: int
     assert sum(len(line.successes) for line in lines) > 60
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
 @pytest.mark.parametrize("is_wary", [False, True], ids=["plain", "wary"])
 def test_no_event_is_lost_with_secure_authentication(is_noisy: bool, is_wary: bool) -> None:

@@ -221,7 +221,7 @@ def test_points_after_object_of_unknown_size_are_read_by_index(
     assert any("ai:2-3" in str(getattr(record, "points", "")) for record in caplog.records) is not is_named
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_point_reported_only_by_events_stays_good() -> None:
     async def script(rig: Rig) -> None:
         station = station_of(rig)

@@ -44,7 +44,7 @@ def everything() -> list[bytes]:
     return [octets for _, octets in stations.wire]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_wireshark_decodes_every_fragment_and_object_size(tmp_path: Path) -> None:
     sent = everything()
     for octets, packet in zip(sent, dissect(tmp_path, sent), strict=True):

@@ -105,7 +105,7 @@ def test_unconfirmed_events_are_resent_after_reconnect(tmp_path: Path) -> None:
     run_with_server(tmp_path, work)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_master_receives_backlog_after_an_hour_offline(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: ControlCentre) -> None:
         centre.cut()
@@ -118,7 +118,7 @@ def test_master_receives_backlog_after_an_hour_offline(tmp_path: Path) -> None:
     run_with_server(tmp_path, work, scan="10s")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_master_that_connects_for_one_poll_gets_its_events(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: ControlCentre) -> None:
         for _ in range(3):
@@ -197,7 +197,7 @@ def test_unconfirmed_unsolicited_response_is_retried_with_pauses(tmp_path: Path)
     run_with_server(tmp_path, work, outstation="confirm: 1s, retries: 2, pause: 10s")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_events_in_memory_survive_expiry_on_disk(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: ControlCentre) -> None:
         centre.cut()
@@ -209,7 +209,7 @@ def test_events_in_memory_survive_expiry_on_disk(tmp_path: Path) -> None:
     run_with_server(tmp_path, work, outstation="buffer: {keep: 10m}", scan="10s")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_events_expired_on_disk_set_events_lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in ("peer", "reporting"):  # events in memory would survive expiry on disk
         monkeypatch.setattr(f"drivers.dnp3.{module}.WINDOW", 50)

@@ -146,7 +146,7 @@ def test_no_ack_request_is_executed_before_the_next_read(tmp_path: Path) -> None
     run_with_server(tmp_path, work)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_counters_are_frozen_at_the_requested_time(tmp_path: Path) -> None:
     """Times and intervals as CODESYS documents them for its master (`FreezeTimeDateField`)."""
 

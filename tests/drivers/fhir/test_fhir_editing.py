@@ -350,7 +350,7 @@ def test_work_grows_with_the_number_of_entries(edited, monkeypatch):
     assert [entry["fullUrl"] for entry in result["entry"]] == ["1"] * count
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.skipif(not EXAMPLES.is_dir(), reason="../shared/medical/fhir is missing")
 @pytest.mark.parametrize("format_", ["json", "xml"])
 def test_every_value_of_the_official_examples_can_be_read_copied_and_removed(format_):

@@ -93,7 +93,6 @@ def left_over(peer: str, our_errors: Sequence[Finding], peer_errors: Sequence[st
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_each_difference_to_these_validators_has_a_clause(tmp_path: Path) -> None:
     peer = require("fhir")
     if not US_CORE.is_file():

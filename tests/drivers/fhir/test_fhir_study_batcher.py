@@ -96,7 +96,7 @@ def count_written(count: int, *, every_s: float) -> int:
     return run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("every_s", [0.0, 0.01, 0.1])
 def test_work_for_a_study_is_not_quadratic(every_s: float) -> None:
     small, large = (count_written(count, every_s=every_s) for count in (500, 2000))

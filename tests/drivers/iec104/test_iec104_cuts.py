@@ -84,7 +84,7 @@ class Breaking:
         await master.rest(chance.choice((0.01, 1.0, 10.0)))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @seeds(1, of=6)
 def test_events_arrive_in_order_and_only_unconfirmed_ones_repeat(tmp_path: Path, seed: int) -> None:
     break_it(tmp_path, seed)

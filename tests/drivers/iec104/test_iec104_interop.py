@@ -428,7 +428,6 @@ def check_value(kind: str, reported: dict[str, Any]) -> None:
     assert reported["quality"] == (BAD if kind != "IT" else 0xA0)
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_c104_handles_spontaneous_values_test_frames_and_stopdt() -> None:
     require("c104")

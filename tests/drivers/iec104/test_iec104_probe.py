@@ -101,7 +101,7 @@ async def probe(port: int, *arguments: str) -> tuple[int | None, str]:
     return process.returncode, output.decode()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_file_is_fetched(tmp_path: Path) -> None:
     """Use our own station, as no third-party one serves files. `FileReceiver` is tested against a trace."""
     data = bytes(range(256)) * 2
@@ -148,7 +148,7 @@ def test_a_file_is_fetched(tmp_path: Path) -> None:
     asyncio.run(body())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_a_file_is_sent(tmp_path: Path, *, is_kept: bool) -> None:
     """Use our own server's inbox, since no third-party station accepts files."""
@@ -194,7 +194,6 @@ def test_a_file_is_sent(tmp_path: Path, *, is_kept: bool) -> None:
     asyncio.run(body())
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_probe_of_c104_over_tls_needs_a_client_certificate(tmp_path: Path) -> None:
     require("c104")
@@ -216,7 +215,6 @@ def test_probe_of_c104_over_tls_needs_a_client_certificate(tmp_path: Path) -> No
     asyncio.run(body())
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_c104_is_interrogated_read_and_commanded() -> None:
     require("c104")

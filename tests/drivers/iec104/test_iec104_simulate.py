@@ -71,7 +71,7 @@ def test_missing_station_or_link_is_reported(tmp_path: Path) -> None:
     assert "--link: found 'bya', expected bay" in done.stderr
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_port_in_use_is_reported_while_retrying(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
     with socket.create_server(("127.0.0.1", 0)) as occupied:

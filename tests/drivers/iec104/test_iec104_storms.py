@@ -129,7 +129,7 @@ def test_events_are_committed_in_order_and_only_unconfirmed_ones_repeat(block: i
             raise
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @seeds(1, of=RECEIVED_BLOCKS, name="block")
 def test_acknowledge_on_receipt_loses_nothing_without_a_crash(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):

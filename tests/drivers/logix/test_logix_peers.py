@@ -63,7 +63,6 @@ def test_cm_ethernetip(tmp_path):
         asyncio.run(main(link))
 
 
-@pytest.mark.long
 def test_cpppo(tmp_path):
     async def main(link):
         async with connect(link) as client:
@@ -88,7 +87,6 @@ def test_cpppo(tmp_path):
         asyncio.run(main(link))
 
 
-@pytest.mark.long
 def test_tshark_dissects_our_frames(tmp_path):
     path = "1,2,2,127.0.0.1,1,0"
     plc = Controller(

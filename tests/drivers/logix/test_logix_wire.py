@@ -80,7 +80,7 @@ def test_overlapping_members_cannot_multiply_the_values():
         templates.parse_template(templates.TemplateHeader(0x100, 0, 4, 2, 1), definition, {0x101: inner})
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("edit", [b"\x00\x00", b"\xff\x00", b"\x06\x00", b"\x00\xff"])
 def test_a_damaged_response_gives_values_faults_or_a_lost_link(edit):
     outcomes = set()

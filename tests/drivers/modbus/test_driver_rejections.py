@@ -10,7 +10,7 @@ from tests.drivers.modbus.driver_rig import LOST, MAP
 from tests.drivers.modbus.rig import Plc, Request, Rig, driven, frame
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_vanished_register_makes_only_its_tag_bad_and_updates_the_plan() -> None:
     tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(20))
     plc = Plc()
@@ -91,7 +91,7 @@ def test_read_rejected_as_too_long_is_split(limit: int) -> None:
     driven(MAP % (1, tags), script, plc=plc)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("code", [2, 3])
 def test_transient_exceptions_do_not_split_reads_permanently(code: int) -> None:
     tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(40))

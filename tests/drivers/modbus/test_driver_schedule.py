@@ -23,7 +23,7 @@ TWO_CLASSES = ', s: {at: "hr:100", type: uint16, scan: slow}'
 FIVE_BLOCKS = "".join(f', b{n}: {{at: "hr:{n * 20}", type: uint16}}' for n in range(1, 5))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_scans_do_not_drift_over_hours() -> None:
     plc = Plc()
     plc.delay_s = 0.0373
@@ -78,7 +78,7 @@ def test_continuous_scan_runs_at_device_speed_without_starving_others() -> None:
     driven(ONE % ("", "continuous", TWO_CLASSES), script, plc=plc)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_continuous_scan_does_not_spin_while_device_is_offline() -> None:
     plc = Plc()
     plc.delay_s = 0.01  # otherwise no virtual time would pass between two scans

@@ -117,7 +117,7 @@ def poll_units(
     return wire
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("every", ["500ms", "continuous"])
 def test_three_dead_slaves_of_32_cost_the_others_less_than_5_percent(every: str) -> None:
     # 100 s cover one full round of retries, one for each dead slave.
@@ -128,7 +128,7 @@ def test_three_dead_slaves_of_32_cost_the_others_less_than_5_percent(every: str)
     assert all(3 <= shared.asked[unit] <= 4 for unit in DEAD)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_dead_slaves_are_retried_immediately_when_one_recovers() -> None:
     shared = poll_units([*LIVING, *DEAD], every="1s", seconds=130, shared=SharedWire(30 * S))
     back = [shared.first_ns[unit] for unit in DEAD]

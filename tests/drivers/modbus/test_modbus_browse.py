@@ -156,7 +156,6 @@ def test_request_that_disconnects_the_running_link_is_not_repeated(link, tmp_pat
     asyncio.run(check())
 
 
-@pytest.mark.long
 def test_silent_unit_does_not_interrupt_the_running_link(link, tmp_path):
     async def check():
         async with picky_gateway({**link, "timeout": f"{scaled_timeout(0.5) * 1000:.0f}ms"}) as (picky, _):

@@ -53,7 +53,7 @@ def read_tag(units: Units, tags: str, name: str) -> object:
     return decode(data)[0][0]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", NUMBERS)
 @pytest.mark.parametrize("more", ["", ", scale: 0.1", ", range: [3, 7]", ", unit: kWh", ", unit: V"])
 def test_numbers_of_every_type_vary_within_their_range(kind: str, more: str) -> None:

@@ -59,7 +59,7 @@ def test_path_from_objects_folder_to_tag(site):
     assert [target.target_id.node_id for target in result.targets] == [point("press-1/temp/EURange")]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_every_reference_has_its_inverse(site):
     todo, seen = [NodeId(0, 84)], {}
     while todo:
@@ -178,7 +178,7 @@ def test_only_exposed_points_have_nodes(tmp_path):
     assert [result.status for result in unknown] == [StatusCode.BadNodeIdUnknown] * 3
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_large_response_is_sliced_and_bounded(tmp_path):
     site = ServedSite(tmp_path, '{"*/*": {}}', MANY)
     device = structures.BrowseDescription(node_id=point("d"), result_mask=63, include_subtypes=True)

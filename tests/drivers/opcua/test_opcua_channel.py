@@ -59,7 +59,7 @@ def test_messages_can_arrive_byte_by_byte(uri, mode):
     assert len(server.events) == 1
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("bits", [(3072, 2048), (2048, 3072), (3072, 3072)])
 @pytest.mark.parametrize("uri", POLICIES)
 def test_long_keys_have_longer_padding(uri, bits):

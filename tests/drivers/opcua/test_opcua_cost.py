@@ -9,7 +9,6 @@ RATIO_MAX = 0.1
 
 
 @pytest.mark.interop
-@pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_notification_costs_a_tenth_of_asyncuas():
     require("asyncua")

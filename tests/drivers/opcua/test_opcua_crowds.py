@@ -74,7 +74,7 @@ async def attempt(server: OpcUaServer, data: bytes) -> asyncio.StreamWriter | No
     return None
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_thousand_connection_attempts_do_not_disturb_active_client(tmp_path, caplog):
     """The attempts are made as fast as possible."""
     kinds = (ScriptedClient().hello(), b"GET / HTTP/1.1\r\n\r\n")

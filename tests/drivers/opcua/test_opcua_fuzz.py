@@ -100,7 +100,7 @@ def test_corrupted_bytes_are_decoded_as_requests_or_rejected(seed):
                 client, server = open_channel_pair()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("way", [(NONE_URI, SecurityMode.NONE), (next(iter(POLICIES)), SecurityMode.SIGN)])
 def test_corrupted_chunks_produce_only_events(way):
     dice = random.Random(2)
@@ -137,7 +137,7 @@ def random_request(dice: random.Random, token: NodeId, subscription_id: int) -> 
     return octets[:start] + corrupt(dice, octets[start:])
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_services_handle_arbitrary_requests(tmp_path, caplog):
     """Fuzz a complete server with points. An internal error would be logged with a traceback."""
 

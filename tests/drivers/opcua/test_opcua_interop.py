@@ -65,8 +65,8 @@ async def read_with_asyncua(url: str, files: dict[str, str], policy: str, mode: 
 @pytest.mark.parametrize(
     "login",
     [
-        pytest.param("", marks=pytest.mark.long),
-        pytest.param("password", marks=pytest.mark.long),
+        "",
+        "password",
         "certificate",
     ],
 )
@@ -93,7 +93,6 @@ def test_asyncua_reads_over_every_policy(tmp_path, files, policy, mode, login):
     assert (session.user, session.role) == expected[login]
 
 
-@pytest.mark.long
 def test_node_opcua_reads_over_every_policy_and_renews_its_token(tmp_path, files):
     peer = require("node-opcua")
     endpoints = [

@@ -57,7 +57,7 @@ class Probe:
         return lines
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_probe_actions_against_own_server(tmp_path):
     async def run_actions(server: OpcUaServer) -> None:
         run_probe = Probe(tmp_path, url_of(server))
@@ -157,7 +157,6 @@ def test_connection_refused_is_reported(tmp_path):
         asyncio.run(Probe(tmp_path, f"opc.tcp://127.0.0.1:{dead_port()}")("endpoints"))
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_probe_actions_against_asyncua_server(tmp_path):
     require("asyncua")

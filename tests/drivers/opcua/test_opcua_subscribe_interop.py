@@ -124,7 +124,6 @@ async def happen(server: OpcUaServer) -> None:
         await asyncio.sleep(0.4)
 
 
-@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_conformance_checks_pass(tmp_path):
     """Run the shared conformance checks with node-opcua."""

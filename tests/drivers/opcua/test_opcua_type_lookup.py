@@ -211,7 +211,6 @@ def test_no_task_gets_a_structure_that_lacks_fields():
     assert [type(result) for result in asyncio.run(scenario())] == [ValueError, ValueError]
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_a_running_link_reads_and_writes_matrices_dates_and_old_structures(tmp_path):
     tags = """

@@ -21,7 +21,6 @@ CONTROLS = {
 }
 
 
-@pytest.mark.long
 def test_board_controls_and_lease_expiry(tmp_path, make_gateway):  # noqa: F811 - as above
     with boiler_board(tmp_path) as port:
         config = site(port, key_file="board.key")

@@ -8,7 +8,7 @@ from firmware_bridge import standard
 from gateway.aio.clock import SystemClock
 from tests.firmware_bridge.agent_rig import run_with_agent
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 
 def test_board_that_restarts_unexpectedly_is_unhealthy(tmp_path):

@@ -11,7 +11,6 @@ from tests.system.waiting import until
 pytestmark = pytest.mark.interop
 
 
-@pytest.mark.long
 def test_faults_raise_alarms_and_unresponsive_board_is_substituted(make_gateway):  # noqa: F811 - as above
     with simulated_board() as (board, port):
         config = site(port, timeout="300ms")

@@ -21,7 +21,6 @@ from tests.system.waiting import until
 pytestmark = pytest.mark.interop
 
 
-@pytest.mark.long
 def test_probe_over_serial_port(tmp_path):
     with linux_board("serial_bigrx", tmp_path) as port:
         code, output = probe("--port", port, "info")
@@ -50,7 +49,6 @@ def test_probe_over_serial_port(tmp_path):
         assert "pass --yes to confirm" in output
 
 
-@pytest.mark.long
 def test_files_are_uploaded_and_downloaded(tmp_path):
     original, back = tmp_path / "recipe.txt", tmp_path / "back.txt"
     original.write_bytes(bytes(range(256)) * 12)
@@ -62,7 +60,6 @@ def test_files_are_uploaded_and_downloaded(tmp_path):
         assert "no such file" in probe("--port", port, "read-file", "/lfs1/other", str(back))[1]
 
 
-@pytest.mark.long
 def test_probe_over_udp(tmp_path):
     require("zephyr-native")
     run_in_namespace(probe_over_udp, tmp_path)

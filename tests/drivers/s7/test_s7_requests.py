@@ -214,7 +214,6 @@ def test_frames_are_described(tmp_path):
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_tshark_dissects_our_requests(tmp_path):
     tshark, records, sequence = require("tshark"), [], 1
     for frame in capture(tmp_path):

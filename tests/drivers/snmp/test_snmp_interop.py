@@ -129,7 +129,6 @@ def test_a_response_with_a_wrong_signature_is_discarded(tmp_path):
         assert asyncio.run(main(port)).values[f"{BASE}.3.0"] == b"hello"
 
 
-@pytest.mark.long
 def test_version_3_survives_restarts_and_a_replaced_device(tmp_path):
     client = client_of(port := free_port(), user="sha256-aes128", timeout="3s", retries=1)
     for engine, boots in (("first", 5), ("first", 6), ("first", 6), ("first", 0), ("second", 0)):
@@ -138,7 +137,6 @@ def test_version_3_survives_restarts_and_a_replaced_device(tmp_path):
     assert client.traffic.connects > 1
 
 
-@pytest.mark.long
 def test_net_snmp_walks_the_simulator_and_tshark_dissects_the_frames(tmp_path):
     objects = {f"{BASE}.{n}.0": n - 20 for n in range(0, 20_000, 500)}
     objects[f"{BASE}.20000.0"] = ber.encode(ber.COUNTER64, 2**64 - 1)

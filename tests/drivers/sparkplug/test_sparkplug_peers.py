@@ -191,7 +191,6 @@ def test_queued_data_is_resolved_after_a_kill(broker, make_gateway):
     assert shown(gateway, "edge/a")[1] != "good"  # no live birth has arrived
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_another_gateway_is_discovered_and_its_backlog_arrives(broker, make_gateway, plant):  # noqa: F811
 
@@ -214,7 +213,6 @@ def test_another_gateway_is_discovered_and_its_backlog_arrives(broker, make_gate
     until(lambda: shown(host, "d1/count") == (None, "bad/comm-lost"), "the death")
 
 
-@pytest.mark.long
 def test_discovery_and_a_reload_lose_nothing_and_keep_the_connection(broker, make_gateway):
     devices = {
         "a": {"node": "a", "match": "*", "tags": {"omitted": None}},

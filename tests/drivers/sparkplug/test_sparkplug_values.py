@@ -152,7 +152,7 @@ def test_decompression_is_limited(compress):
         read(compress(inner)[:-2], len(inner))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("gateway.client.sparkplug.wire.readings.MESSAGE_FIELDS_MAX")
 def test_the_number_of_fields_is_limited():
     assert read_message(b"\x18\x01" * MESSAGE_FIELDS_MAX, size_max=0).seq == 1

@@ -414,7 +414,7 @@ class CrashingFileSystem(RealFileSystem):
         super().sync_directory(directory)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_crash_at_any_step_leaves_the_old_or_the_new_state(
     box: Box, file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -485,7 +485,7 @@ def test_restore_changes_nothing_if_the_backup_changes_while_being_read(
 # Command output
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_backup_and_restore_command_output(
     box: Box, other: Box, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -28,7 +28,7 @@ def small_backup(path: Path) -> bytes:
     return path.read_bytes()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_backup_truncated_or_modified_at_any_byte_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "small"
     intact = small_backup(path)

@@ -106,7 +106,6 @@ def test_too_many_chunks_are_rejected(box: Box, tmp_path: Path, monkeypatch: pyt
 
 
 @pytest.mark.kills
-@pytest.mark.long
 def test_object_of_a_single_gateway_site_is_restored(tmp_path: Path) -> None:
     members = Members(tmp_path, 1, site={"storage": {"listen": "127.0.0.1:0"}})
     gateway = members.gateways[1]

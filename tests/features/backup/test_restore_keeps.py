@@ -197,7 +197,7 @@ def test_a_rename_that_fails_is_rolled_back(
     assert spare.files() == before
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_console_restore_that_would_not_start_changes_nothing(old: Machine, spare: Machine) -> None:
     old.write({"config/gateway.yaml": BROKER % "credential:broker", "state/credentials/broker": "secret"})
     before = spare.files()
@@ -211,7 +211,7 @@ def test_a_console_restore_that_would_not_start_changes_nothing(old: Machine, sp
     assert "credential:broker" in ended.lines[-1]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @with_and_without_in_place
 def test_start_check_uses_the_restored_files(old: Machine, *, in_place: bool) -> None:
     text = (
@@ -232,7 +232,7 @@ def test_start_check_uses_the_restored_files(old: Machine, *, in_place: bool) ->
     assert old.restore(file, in_place=in_place, check=Check.STARTS).errors == ()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_restore_command_accepts_missing_secrets_but_rejects_other_errors(
     old: Machine, spare: Machine
 ) -> None:
@@ -257,14 +257,14 @@ def test_restore_command_accepts_missing_secrets_but_rejects_other_errors(
     assert CliRunner().invoke(cli, [*args, "--no-check"]).exit_code == 0
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_fleet_server_without_its_repository_is_reported(old: Machine, spare: Machine) -> None:
     old.write({"config/gateway.yaml": MINIMAL_CONFIG + "fleet: {server: {repository: ../repo}}\n"})
     [missing] = spare.restore(old.save(with_secrets=True), check=Check.STARTS).missing
     assert f"copy it to {spare.config}/../repo" in missing
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_an_address_in_use_stops_a_console_restore(old: Machine, spare: Machine) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         old.write({"config/gateway.yaml": MINIMAL_CONFIG.replace(":0", f":{other.getsockname()[1]}")})
@@ -310,7 +310,7 @@ def test_owners_and_modes_are_restored(
 
 
 @needs_root
-@pytest.mark.long
+@pytest.mark.integration
 def test_start_check_runs_as_the_service_user(installed: tuple[Machine, Machine]) -> None:
     old, spare = installed
     if not service_user(spare.state).needs_switch:

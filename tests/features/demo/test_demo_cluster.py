@@ -33,7 +33,6 @@ def run_for(seconds: float) -> tuple[int, str]:
     return code, console.file.getvalue()  # type: ignore[attr-defined]  # a StringIO
 
 
-@pytest.mark.long
 def test_writes_survive_the_kill_of_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(running, "KILL_AFTER_S", 2.0)
     monkeypatch.setattr(running, "DOWN_S", 2.0)
@@ -45,7 +44,6 @@ def test_writes_survive_the_kill_of_the_leader(monkeypatch: pytest.MonkeyPatch) 
     assert text.count("read back: all") >= 2, "after the kill, and at the end"
 
 
-@pytest.mark.long
 def test_demo_fails_with_the_reason_if_a_gateway_does_not_start(monkeypatch: pytest.MonkeyPatch) -> None:
     *others, last = [free_port() for _ in range(5)]
     ports = iter([*others, last, last])  # the last two are the HTTP ports of gw2 and gw3
@@ -57,7 +55,6 @@ def test_demo_fails_with_the_reason_if_a_gateway_does_not_start(monkeypatch: pyt
     assert f"cannot listen on 127.0.0.1:{last}" in unwrapped
 
 
-@pytest.mark.long
 def test_demo_succeeds_if_the_machine_stalls_past_the_end_time(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -52,7 +52,6 @@ def _make_directory(path: Path) -> str:
     return str(path)
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_successful_run_exits_with_0_and_a_summary(tmp_path: Path) -> None:
     require("mosquitto")
@@ -65,14 +64,12 @@ def test_successful_run_exits_with_0_and_a_summary(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == [], "a good run leaves nothing behind"
 
 
-@pytest.mark.long
 def test_demo_works_with_the_embedded_broker() -> None:
     pytest.importorskip("iotcore")
     code, text = run_demo("", for_s=3.0, broker=BrokerKind.EMBEDDED)
     assert code == 0, text
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("mode", "words"),
     [
@@ -89,7 +86,6 @@ def test_failure_is_reported_with_the_last_log_lines(mode: str, words: str, tmp_
     assert (tmp_path / "gateway-demo-test" / "gateway.log").exists()
 
 
-@pytest.mark.long
 def test_gateway_that_does_not_start_is_reported() -> None:
     console = Console(file=io.StringIO(), width=120)
     code = demo(

@@ -18,7 +18,7 @@ from tests.slow_machine import pause_and_resume
 from tests.system.waiting import until
 from tests.timeouts import Deadline
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(900)]
 COMMAND = (sys.executable, "-m", "gateway.cli.main", "demo", "plant")
 
 

@@ -76,7 +76,7 @@ class Scenario:
         bench.close()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
 def test_a_crash_at_every_operation_loses_no_document(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     def salts() -> None:

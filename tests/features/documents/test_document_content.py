@@ -93,7 +93,7 @@ def test_reader_of_a_document_sees_its_rejection_reasons(tmp_path: Path) -> None
     asyncio.run(work())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_field_readers_cached_for_searches_are_bounded(tmp_path: Path) -> None:
     async def work() -> None:
         async with documents(tmp_path, json=JsonDocuments()) as (service, requests):
@@ -131,7 +131,7 @@ def test_only_readers_get_content_and_each_access_is_audited(tmp_path: Path) -> 
     assert len(lines) == 3, "content that could not be shown is not logged as viewed"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_large_original_is_read_in_parts_and_audited_once(tmp_path: Path) -> None:
     data = random.Random(1).randbytes(DOCUMENT_BYTES_MAX + 1)
 

@@ -188,7 +188,7 @@ def test_further_changes_are_counted(site):
     assert preview("a.hl7").endswith("  and 6 further fields\n")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("gateway.core.document_outline.OUTLINE_FIELDS_MAX")
 def test_document_with_too_many_fields_is_edited_but_not_compared(site):
     (site / "a.hl7").write_bytes(message(LINES + ["ZPI" + "|x" * 100] * (OUTLINE_FIELDS_MAX // 100)))
@@ -233,7 +233,7 @@ def test_long_value_is_shown_where_it_differs():
     assert (before, after) == (f"…{'x' * 40}old (9003 characters)", f"…{'x' * 40}new (9003 characters)")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "name", ["CT_small", "image_dfl", "MR_small_bigendian", "MR_small_implicit", "JPEG2000"]
 )
@@ -245,7 +245,7 @@ def test_dicom_files_differ_only_in_the_edited_attribute(site, name):
     assert change["before"] == pydicom.dcmread(file).get("InstitutionName")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_dicom_outline_skips_large_pixel_data_and_reads_what_follows():
     head = DICOM.example({"Modality": "CT"}) + struct.pack("<HH2s2xI", 0x7FE0, 0x10, b"OW", 200 << 20)
     tail = struct.pack("<HH2sH", 0x7FE1, 0x10, b"LO", 4) + b"ACME"

@@ -56,7 +56,7 @@ asyncio.run(main(Path(sys.argv[1]), sys.argv[2], sys.argv[3] == "0"))
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("gateway.features.documents.fatal_attempts.KILLS_MAX")
 @pytest.mark.parametrize("where", ["send", "keys"])
 def test_document_that_kills_the_process_is_dead_lettered(tmp_path: Path, where: str) -> None:

@@ -100,11 +100,11 @@ class Site:
     ("tried", "journal", "is_reloaded_back"),
     [
         ({"lab2": "text", "archive": "text"}, "first", True),
-        pytest.param({"lab": "json", "archive": "json"}, "first", False, marks=pytest.mark.long),
+        pytest.param({"lab": "json", "archive": "json"}, "first", False, marks=pytest.mark.integration),
         ({"lab2": "text", "archive": "json"}, "second", False),
         ({"lab": "json", "archive": "text"}, "second", True),
         ({"lab2": "*", "archive": "text"}, "first", False),
-        pytest.param(GOOD, "second", True, marks=pytest.mark.long),
+        pytest.param(GOOD, "second", True, marks=pytest.mark.integration),
     ],
 )
 def test_a_rollback_after_a_restart(

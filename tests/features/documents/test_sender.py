@@ -183,7 +183,7 @@ def test_disk_failure_is_raised_to_the_source_and_stops_delivery() -> None:
     run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_pending_confirmation_does_not_block_the_queue(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         bench, confirmations = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(5)]

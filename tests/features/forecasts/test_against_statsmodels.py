@@ -12,7 +12,7 @@ from gateway.cluster.replication.predictive import SMOOTHING_WEIGHT, ReadForecas
 from gateway.features.forecasts.forecast import autoregressive
 from tests.peers import require
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 ORIGINS = range(120, 300, 25)
 PROGRAM = """

@@ -27,7 +27,7 @@ def series(kind, count=500, seed=3):
             yield value
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", ["day", "walks", "ramp", "returns"])
 def test_prediction_interval_coverage_matches_its_confidence(kind):
     confidences, inside = [], 0
@@ -40,7 +40,7 @@ def test_prediction_interval_coverage_matches_its_confidence(kind):
     assert inside / 40 > 0.6
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_forecast_beats_the_naive_last_value_forecast():
     for kind in ("ramp", "day"):
         values = list(series(kind))

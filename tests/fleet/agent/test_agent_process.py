@@ -126,7 +126,7 @@ def test_agent_exits_for_a_new_release_once_probation_ends(
     asyncio.run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_stick_import_survives_a_settings_change(
     tmp_path: Path, repository: SignedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -165,7 +165,7 @@ def test_agent_imports_no_large_packages() -> None:
     assert_not_loaded(large, modules_loaded_by("import gateway.fleet.agent.__main__"))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_download_resumes_after_disconnects_and_a_kill(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:
@@ -185,7 +185,7 @@ def test_download_resumes_after_disconnects_and_a_kill(
     assert [first for path, first in server.chunk_requests if path == large] == [0, 400_000, 800_000]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_update_awaiting_its_window_downloads_off_peak_unless_requested(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:
@@ -219,7 +219,7 @@ def test_update_awaiting_its_window_downloads_off_peak_unless_requested(
         assert is_granted(gateway.locations, rollout.number, time.time_ns() // 1_000_000)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_bad_input_is_rejected_with_a_reason_and_later_good_input_accepted(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:
@@ -248,7 +248,7 @@ def test_bad_input_is_rejected_with_a_reason_and_later_good_input_accepted(
         assert gateway.consume_request().rollout == rollout.number
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_new_keys_and_a_move_are_passed_to_the_installer(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:
@@ -269,7 +269,7 @@ def test_new_keys_and_a_move_are_passed_to_the_installer(
         assert gateway.consume_request().rollout == of_labs.number
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("rule", ["ask", "automatic", "never"])
 def test_stick_is_imported_according_to_the_setting_and_receives_reports(
     tmp_path: Path, repository: SignedRepository, rule: str
@@ -301,7 +301,7 @@ def test_stick_is_imported_according_to_the_setting_and_receives_reports(
         until(lambda: not gateway.send_request().sticks, "the stick is gone")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_only_one_agent_runs_and_it_exits_after_leaving_the_fleet(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:

@@ -57,7 +57,7 @@ def test_certificate_is_renewed_before_and_after_expiry(keeper: RunningServer) -
             upstream.check_in(report)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_two_gateways_share_a_download_update_in_turn_and_roll_back(keeper: RunningServer) -> None:
     stream = Address(LOOPBACK, int(keeper.view().stream.rpartition(":")[2]))
     first, second = (
@@ -99,7 +99,7 @@ def test_two_gateways_share_a_download_update_in_turn_and_roll_back(keeper: Runn
         assert first.consume_request() == InstallRequest(action="go_back", rollout=rollout.number)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_result_during_a_server_outage_is_reported_later(keeper: RunningServer) -> None:
     """mendersoftware/mender#116."""
     keeper.stop()

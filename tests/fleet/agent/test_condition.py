@@ -116,7 +116,7 @@ def config(plant):  # noqa: F811
     }
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_real_gateway_is_observed_through_an_update_an_edit_and_a_kill(make_gateway, config, tmp_path):  # noqa: F811
     gateway = make_gateway(config)
     site = JoinedSite(
@@ -141,7 +141,7 @@ def test_real_gateway_is_observed_through_an_update_an_edit_and_a_kill(make_gate
     assert (condition.process, condition.good_tags, condition.drift) == ("stopped", None, ())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_log_and_support_file_come_through_a_real_agent(make_gateway, config, tmp_path: Path):  # noqa: F811
     gateway = make_gateway(config)
     gateway.start()

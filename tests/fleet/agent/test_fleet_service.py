@@ -192,7 +192,6 @@ def test_agent_reads_cluster_and_traffic_from_the_gateway_status(tmp_path: Path)
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_gateway_hosts_a_fleet_and_receives_its_own_mqtt_notification(
     tmp_path: Path,
     make_gateway: Any,  # noqa: F811

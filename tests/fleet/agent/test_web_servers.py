@@ -20,7 +20,7 @@ from tests.peers import require
 from tests.system.waiting import LOOPBACK, until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 
 def nginx(folder: Path, root: Path, port: int, certificate: tuple[Path, Path]) -> list[str]:

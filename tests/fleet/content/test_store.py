@@ -180,7 +180,7 @@ def disk(folder: Path):
         subprocess.run(["umount", mounted], check=True)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_corruption_on_a_real_disk_is_detected_despite_the_page_cache(tmp_path, gateway, old):
     with disk(tmp_path) as (image, mounted):
         store, source = FileStore(mounted / "store"), FolderSource(gateway.repository)
@@ -198,7 +198,7 @@ def test_corruption_on_a_real_disk_is_detected_despite_the_page_cache(tmp_path, 
         store.verify(tree, tmp_path / "on-another-disk")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_full_real_disk_changes_nothing_and_the_space_estimate_suffices(tmp_path, gateway, old):
     files = OLD | {f"lib/{number}/a": noise(number, 40_000) for number in range(50)}
     large = pack(make_folder(tmp_path / "large", files), gateway.repository, [old])

@@ -26,7 +26,7 @@ MORE = {"press": device(speed=1, force=2, oil=3)}
 # Configurations
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_configuration_restarts_the_gateway_only_if_a_reload_is_not_enough(
     site: SimulatedSite,
 ) -> None:
@@ -46,7 +46,7 @@ def test_configuration_restarts_the_gateway_only_if_a_reload_is_not_enough(
     assert (site.home / "credentials/broker").stat().st_mode & 0o777 == 0o600
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_encrypted_configuration_installs_only_on_its_own_gateway(site: SimulatedSite) -> None:
     files = {"gateway.yaml": configuration(devices=MORE)}
     key = site.member.encryption_key
@@ -55,7 +55,7 @@ def test_encrypted_configuration_installs_only_on_its_own_gateway(site: Simulate
     assert site.install("configuration", "plant", "2", files, encrypt_for={"gw": key}).phase == "kept"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_manual_changes_are_backed_up_and_unmanaged_files_stay(site: SimulatedSite) -> None:
     site.write({"own.pem": "of the site", "credentials/own": "of the site"})
     first = site.files()["gateway.yaml"]
@@ -71,7 +71,7 @@ def test_manual_changes_are_backed_up_and_unmanaged_files_stay(site: SimulatedSi
     }
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_manual_change_during_probation_ends_it_and_is_preserved(site: SimulatedSite) -> None:
     before, edited = site.files(), configuration(devices=MORE, scan={"slow": "9s"})
     site.time.after(20, lambda: (site.write({"gateway.yaml": edited}), site.gateway.reload()))
@@ -92,7 +92,7 @@ def test_unconfirmed_console_change_defers_the_update(site: SimulatedSite) -> No
     assert site.request("install", update.rollout).phase == "kept"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_unconfirmed_console_change_cannot_restore_a_failed_configuration(site: SimulatedSite) -> None:
     before, console = site.files(), FileSet(RealFileSystem(), configuration_change(site.locations.state))
     site.time.after(20, lambda: console.replace(site.home, {"gateway.yaml": b"on trial"}))
@@ -100,7 +100,7 @@ def test_unconfirmed_console_change_cannot_restore_a_failed_configuration(site: 
     assert (console.pending(), site.files()) == (None, before)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_tags_discovered_during_probation_do_not_end_it(site: SimulatedSite) -> None:
     """Discovered tags change the configuration version, like any file that is not part of the update."""
     site.time.after(20, lambda: (site.write({"more/a.yaml": "scan: {slow: 9s}"}), site.gateway.reload()))
@@ -108,7 +108,7 @@ def test_tags_discovered_during_probation_do_not_end_it(site: SimulatedSite) -> 
     assert len(set(site.gateway.loaded)) == 3
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_configuration_repairs_a_gateway_that_does_not_start(site: SimulatedSite) -> None:
     site.write({"gateway.yaml": "version: one"})
     site.boot()
@@ -116,7 +116,7 @@ def test_configuration_repairs_a_gateway_that_does_not_start(site: SimulatedSite
     assert len(site.gateway.snapshot().good) == 2
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_configuration_is_checked_with_its_own_and_neighbouring_files(
     site: SimulatedSite,
 ) -> None:
@@ -137,7 +137,7 @@ def test_a_configuration_is_checked_with_the_files_of_the_site_in_any_folder(sit
 # Maps
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_fleet_maps_rank_below_site_maps_and_above_built_in_maps(site: SimulatedSite) -> None:
     def show_map(name: str) -> str:
         return CliRunner().invoke(cli, ["maps", name, "--config", str(site.home)]).output
@@ -155,7 +155,7 @@ def test_maps_for_documents_are_found_too(site: SimulatedSite) -> None:
     assert list(DocumentMaps(site.home, ()).paths) == ["results"]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_backup_has_the_maps_and_an_update_replaces_them_after_a_restore(site: SimulatedSite) -> None:
     site.install("maps", "acme", "1", {"meter.yaml": MAP.format(address=1)})
     site.configure(devices=METER)
@@ -175,7 +175,7 @@ def test_a_backup_has_the_maps_and_an_update_replaces_them_after_a_restore(site:
     assert site.install("maps", "acme", "3", {"meter.yaml": MAP.format(address=3)}).phase == "kept"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_only_the_current_and_rollback_versions_stay_on_disk(site: SimulatedSite) -> None:
     trees = []
     for number in range(4):
@@ -212,7 +212,7 @@ def test_firmware_that_fails_on_the_board_or_loses_tags_is_rolled_back(site: Sim
     assert (site.gateway.board.version, site.installed()) == ("3.0.0", ["firmware boiler 3.0.0"])
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_firmware_that_no_board_can_accept_is_rejected(site: SimulatedSite) -> None:
     maker = ImageMaker(site.work / "maker")
     image, other_image = maker.image("2.0.0"), maker.image("3.0.0")
@@ -246,7 +246,7 @@ def test_broken_release_is_rolled_back(site: SimulatedSite, version: str, reason
     assert len([path for path in (site.locations.programs / "releases").iterdir() if path.is_dir()]) == 1
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_drivers_are_carried_over_to_each_release(site: SimulatedSite) -> None:
     def drivers() -> list[str]:
         assert not Releases(site.locations).state().is_on_probation

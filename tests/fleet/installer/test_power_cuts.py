@@ -102,7 +102,7 @@ def switch_on(site: SimulatedSite, image: Image, firmware_version: str) -> None:
     site.gateway.board = FirmwareState(version=firmware_version)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(("scenario", "outcome"), CASES)
 def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
     site: SimulatedSite, scenario: Scenario, outcome: str
@@ -132,7 +132,7 @@ def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
         assert not site.locations.request.exists()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(("scenario", "outcome"), [*((kind, "kept") for kind in KINDS), (maps, "failed")])
 def test_a_write_that_fails_leaves_the_old_version_or_the_new_one(
     site: SimulatedSite, scenario: Scenario, outcome: str
@@ -154,7 +154,7 @@ def test_a_write_that_fails_leaves_the_old_version_or_the_new_one(
     assert ends == {outcome, "refused", "failed"}
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_repeatedly_interrupted_update_is_rolled_back(site: SimulatedSite) -> None:
     def cut() -> None:
         raise KeyboardInterrupt

@@ -29,7 +29,7 @@ def test_update_is_kept_after_ten_minutes_despite_a_clock_jump_and_no_agent(
     assert 600 <= site.time.now_s - began_s < 610
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_update_counts_as_installed_only_once_it_is_running(site: SimulatedSite) -> None:
     site.install_package()
     site.gateway.ignores_commands = True
@@ -54,14 +54,14 @@ def test_failed_update_is_rolled_back_and_not_retried_automatically(site: Simula
     assert (site.request("install", update.rollout, by="ann").phase, site.gateway.reloads) == ("failed", 6)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_intentionally_removed_tags_do_not_fail_the_update(site: SimulatedSite) -> None:
     assert site.configure(devices={"press": device(speed=1)}).phase == "kept"
     renamed = site.configure(devices={"new": device(speed=NO_SUCH_REGISTER)})
     assert renamed.reason == "no tags are good, down from 1"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("what", ["is_broker_up", "are_devices_up"])
 def test_outage_that_also_affects_the_old_version_is_not_a_failure(site: SimulatedSite, what: str) -> None:
     before = site.files()
@@ -73,7 +73,7 @@ def test_outage_that_also_affects_the_old_version_is_not_a_failure(site: Simulat
     assert site.request("install", update.rollout).phase == "kept"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_what_was_already_down_is_not_required_after_the_update(site: SimulatedSite) -> None:
     site.gateway.is_broker_up = site.gateway.are_devices_up = False
     assert site.configure(devices=MORE).phase == "kept"
@@ -86,7 +86,7 @@ def test_restart_during_probation_rolls_back_without_the_inbox(site: SimulatedSi
 
 
 @pytest.mark.parametrize("after_s", [20, 100])
-@pytest.mark.long
+@pytest.mark.integration
 def test_server_can_roll_back_during_and_after_probation(site: SimulatedSite, after_s: int) -> None:
     site.configure()
     before = site.files(), site.installed()
@@ -118,7 +118,7 @@ def test_only_root_can_roll_back_if_the_policy_forbids_it(site: SimulatedSite) -
     assert site.files() == before
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_version_stays_if_the_previous_one_no_longer_starts(site: SimulatedSite) -> None:
     site.install_package()
     site.install("release", "gateway", "2", site.release("2"))
@@ -128,13 +128,13 @@ def test_version_stays_if_the_previous_one_no_longer_starts(site: SimulatedSite)
     assert update.reason.startswith("cannot roll back: the gateway runs release")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_the_first_member_of_a_new_cluster_need_not_wait_for_the_others(site: SimulatedSite) -> None:
     site.time.after(1, lambda: setattr(site.gateway, "cluster_trouble", "members are away"))
     assert site.configure(devices=MORE).phase == "kept"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_gateway_that_joins_another_fleet_installs_its_first_rollout(site: SimulatedSite) -> None:
     def join_another() -> None:
         JoinedSite.__init__(site, site.locations, repository)

@@ -75,7 +75,6 @@ def install(site: JoinedSite, *restart: str) -> None:
     Installer(Machine.from_locations(site.locations, restart_command=restart)).run()
 
 
-@pytest.mark.long
 def test_maps_and_configuration_apply_by_reload_and_root_rolls_them_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any]
 ) -> None:
@@ -101,7 +100,6 @@ def test_maps_and_configuration_apply_by_reload_and_root_rolls_them_back(
     assert site.installed() == ["maps acme 1"]
 
 
-@pytest.mark.long
 def test_killed_installer_resumes_and_a_concurrent_one_is_rejected(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any]
 ) -> None:
@@ -142,7 +140,6 @@ def test_killed_installer_resumes_and_a_concurrent_one_is_rejected(
     assert gateway.log.count("gateway runs") == 3
 
 
-@pytest.mark.long
 def test_configuration_with_a_wrong_broker_is_rolled_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -157,7 +154,6 @@ def test_configuration_with_a_wrong_broker_is_rolled_back(
     assert gateway.status()["config_version"] == version
 
 
-@pytest.mark.long
 def test_firmware_is_installed_on_the_simulated_board_and_rolled_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any], tmp_path: Path
 ) -> None:
@@ -190,7 +186,6 @@ def test_firmware_is_installed_on_the_simulated_board_and_rolled_back(
     assert {line["issuer"] for line in gateway.audit() if "issuer" in line} == {"fleet"}
 
 
-@pytest.mark.long
 def test_cluster_member_updates_only_while_the_others_are_online(tmp_path: Path) -> None:
     members = Members(tmp_path / "cluster")
     try:
@@ -265,7 +260,6 @@ class Supervisor(threading.Thread):
         self.join()
 
 
-@pytest.mark.long
 def test_working_release_is_kept_and_crashing_release_is_rolled_back(
     site: JoinedSite, tmp_path: Path
 ) -> None:
@@ -300,7 +294,6 @@ def test_working_release_is_kept_and_crashing_release_is_rolled_back(
         supervisor.end()
 
 
-@pytest.mark.long
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be another user")
 def test_root_accesses_the_gateways_folders_as_the_gateway_user(config: dict[str, Any]) -> None:
     with tempfile.TemporaryDirectory() as name:

@@ -164,7 +164,7 @@ REJECTED_CASES: dict[str, tuple[Callable[[SimulatedSite], Update], str]] = {
 @pytest.mark.parametrize(
     "case",
     [
-        pytest.param(case, marks=[pytest.mark.long] * (count % 4 > 0))
+        pytest.param(case, marks=[pytest.mark.integration] * (count % 4 > 0))
         for count, case in enumerate(REJECTED_CASES)
     ],
 )
@@ -177,7 +177,7 @@ def test_bad_input_is_rejected_with_a_reason_and_changes_nothing(site: Simulated
     assert not [*site.locations.store.glob("files/*/*"), *site.locations.unpacked_dir.glob("*")]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_gateway_is_not_cut_off_from_its_only_source_of_updates(tmp_path: Path, no_syncs: None) -> None:
     fleet_section = {"server": {"listen": "127.0.0.1:8444", "repository": str(tmp_path / "repository")}}
     site = SimulatedSite(tmp_path, url="")
@@ -202,7 +202,7 @@ def test_removed_stick_causes_a_retry_not_a_failure(site: SimulatedSite) -> None
     assert site.request("install", update.rollout).phase == "kept"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_older_rollout_is_rejected_unless_it_belongs_to_a_new_group(site: SimulatedSite) -> None:
     def files(register: int) -> dict[str, str]:
         return {"gateway.yaml": configuration(devices={"press": device(speed=register)})}
@@ -217,7 +217,7 @@ def test_older_rollout_is_rejected_unless_it_belongs_to_a_new_group(site: Simula
     assert (read_identity(site.locations).group, site.installed()) == ("offices", ["configuration office 1"])
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_concurrent_update_is_rejected_and_its_request_waits(site: SimulatedSite) -> None:
     def second() -> None:
         site.offer("maps", "other", "1", MAPS, MINUTE)
@@ -237,7 +237,7 @@ def test_invalid_request_file_is_reported_and_removed(site: SimulatedSite, text:
     assert not site.locations.request.exists()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_only_root_can_skip_the_window_and_no_one_the_start_time(site: SimulatedSite) -> None:
     night = (Window(days=(2,), start_minute=120, end_minute=240),)
     update = site.install("maps", "acme", "1", MAPS, Policy(windows=night, watch_s=1))
@@ -257,7 +257,7 @@ def test_only_root_can_skip_the_window_and_no_one_the_start_time(site: Simulated
     assert site.request("install", early.rollout).phase == "kept"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_gateway_with_an_unset_clock_installs_an_update(site: SimulatedSite) -> None:
     site.time.set_ms = 0
     assert site.install("maps", "acme", "1", MAPS, Policy(not_before_ms=NOW_MS, watch_s=1)).phase == "kept"

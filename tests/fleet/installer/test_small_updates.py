@@ -9,7 +9,7 @@ from tests.fleet.installer.simulation import SimulatedSite, device
 from tests.fleet.installer.update_rig import MAPS
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_small_updates_are_installed_with_less_than_the_reserve_free(
     site: SimulatedSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -67,7 +67,7 @@ class PowerCut(BaseException):
     pass
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("last_step", ["keep", "go_back"])
 def test_each_step_can_be_repeated_after_a_power_cut_at_any_rename(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, last_step: str

@@ -108,7 +108,6 @@ def test_gateway_that_joins_a_cluster_migrates_its_fleet_records(tmp_path: Path)
     asyncio.run(main())
 
 
-@pytest.mark.long
 @pytest.mark.kills
 @pytest.mark.timeout(300)
 def test_failover_keeps_registry_permits_and_certificate_authority(tmp_path: Path) -> None:

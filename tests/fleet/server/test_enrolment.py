@@ -118,7 +118,7 @@ def test_a_token_pairs_once_idempotently_and_is_stored_hashed(server, machine, t
     assert created.stdout.strip()[-40:].encode() not in stored + exported.encode()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_expired_revoked_and_unknown_tokens_are_rejected_after_a_restart(server, machine) -> None:
     expired, revoked, valid = create(server, valid_s=3600), create(server), create(server)
     run(server.locations, "token", "revoke", token_id(revoked.secret).upper())
@@ -174,7 +174,7 @@ def test_a_lost_response_does_not_waste_the_token(server, machine, machine_id, m
     assert sum("admitted" in action for _, action in audit(server)) == 1
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("failing", ["token-uses/", "members/"])
 def test_a_failed_write_does_not_waste_the_token(server, machine, monkeypatch, failing: str) -> None:
     write = FileRecords.write
@@ -204,7 +204,7 @@ def test_the_secret_is_not_sent_to_another_server(server, other_server, machine,
         run(other_server.pair("pump-2"), "pair", "--token-file", "-", stdin=format_token(token))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_the_token_pins_the_root_also_across_a_rotation(server, machine, tmp_path) -> None:
     token, first_root = create(server, uses=5), server.repository.root
     server.repository.renew("root")
@@ -258,7 +258,7 @@ def test_a_changed_encryption_key_needs_an_administrator(server, gateway) -> Non
     assert audit(server)[-1] == ("anna", "accepted a new encryption key for pump-7")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_an_image_waits_for_its_server_and_gets_a_distinct_name(server, machine, machine_id) -> None:
     token, errors, delays = create(server, uses=2, names="pump-{machine-id}"), [], []
     server.stop()

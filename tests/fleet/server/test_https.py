@@ -210,7 +210,7 @@ def test_a_gateway_reports_only_for_itself(server: RunningServer, gateway: Locat
     ]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("gateway.fleet.server.routes.POSTS_PER_SECOND_MAX")
 def test_gateway_that_reports_too_often_is_rate_limited(
     server: RunningServer, gateway: Locations, monkeypatch: pytest.MonkeyPatch
@@ -252,7 +252,7 @@ def test_resumed_tls_session_is_authorised_like_a_new_one(server: RunningServer,
     assert get(session)[::2] == (b"403", True)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_slow_peers_block_no_one_and_time_out(tmp_path: Path) -> None:
     short_s = scaled_timeout(0.15)
     limits = Limits(handshake_s=short_s, request_s=short_s, idle_s=short_s, stalled_s=short_s)
@@ -352,7 +352,7 @@ def test_expired_certificate_can_only_be_renewed(server: RunningServer) -> None:
     server.check_in(gateway)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_certificate_from_a_clock_that_was_ahead_works_and_is_replaced(server: RunningServer) -> None:
     server.clock.shift_s = 20 * 365 * DAY_S
     gateway = server.pair("pump-7")

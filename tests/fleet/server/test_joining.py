@@ -206,7 +206,7 @@ def test_root_does_not_follow_symlinks_created_by_the_gateway_user(repository: S
         assert (owners, os.geteuid()) == ([NOBODY, 0], 0)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_pair_and_admit_commands_work_together(server: RunningServer, well: Locations) -> None:
     command = [sys.executable, "-m", "gateway.cli.main", "fleet", "pair", server.address, "--name", "well-3"]
     with subprocess.Popen(

@@ -176,7 +176,7 @@ def test_stream_notifies_until_the_gateway_is_blocked(tmp_path: Path) -> None:
         server.background.call(listen(), within_s=30)  # grpc.aio supports only one event loop per process
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_handshakes_overlap_while_the_servers_certificate_is_renewed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -231,7 +231,7 @@ def test_grpcurl_reads_the_stream_with_a_certificate_and_not_without(tmp_path: P
         assert watch() == ""
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_the_server_loads_only_what_its_settings_need() -> None:
     loaded = modules_loaded_by("import gateway.fleet.server.main, gateway.fleet.server.process")
     assert_not_loaded(["grpc", "tuf", "pydantic", "gateway.cluster.client", "smtplib"], loaded)

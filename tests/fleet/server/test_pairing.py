@@ -36,7 +36,7 @@ from tests.system.waiting import LOOPBACK, until
 
 
 def long(value: object) -> object:
-    return pytest.param(value, marks=pytest.mark.long)
+    return pytest.param(value, marks=pytest.mark.integration)
 
 
 def with_other_secret(code: PairingCode) -> PairingCode:
@@ -235,7 +235,7 @@ def test_existing_name_is_reused_only_with_replace(server: RunningServer, gatewa
     assert server.report(gateway)[:2] == (403, b"pump-7 was replaced by another gateway\n")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_operator_chooses_name_and_group_and_the_gateway_keeps_its_keys(server: RunningServer) -> None:
     server.repository.roll_out("maps", "meters", "1", {"a.yaml": "a"}, to="plants")
     until(lambda: server.view().groups, "the publication")

@@ -14,7 +14,7 @@ from gateway.fleet.local_socket import LocalRequest, send_request
 from tests.fleet.server.enrolment_rig import list_tokens
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_only_the_removed_users_tokens_are_revoked(server) -> None:
     state = server.locations.state
     for name in ("anna", "bert"):

@@ -47,7 +47,7 @@ def test_publication_is_detected_and_its_permits_survive_a_restart(
     assert server.check_in(gateway, updates=ready).start == (Permit(rollout=number),)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_rollout_awaiting_approval_is_detected(server: RunningServer) -> None:
     server.repository.roll_out("maps", "meters", "1", MAPS)
     server.repository.require_approval("plants")
@@ -96,7 +96,7 @@ def test_server_waits_for_its_port_and_exits_when_its_settings_are_removed(serve
     assert not server.locations.server_socket.exists()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_server_exits_if_a_restore_replaces_its_state(tmp_path: Path) -> None:
     server = RunningServer(tmp_path)
     server.locations.server_socket.unlink()
@@ -105,7 +105,7 @@ def test_server_exits_if_a_restore_replaces_its_state(tmp_path: Path) -> None:
         server.close()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_second_or_unconfigured_server_exits_with_a_reason(server: RunningServer, tmp_path: Path) -> None:
     for locations, reason in (
         (server.locations, "another fleet server is already using"),
@@ -116,7 +116,7 @@ def test_second_or_unconfigured_server_exits_with_a_reason(server: RunningServer
     assert server.view().address
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_report_on_a_stick_admits_its_gateway_by_its_fingerprint(
     server: RunningServer, tmp_path: Path
 ) -> None:

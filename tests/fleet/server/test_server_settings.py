@@ -61,7 +61,7 @@ def test_webhook_error_is_reported_with_its_line(tmp_path: Path, old: str, new: 
         load(write_site(tmp_path, SITE.replace(old, new)), kinds())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.timeout(180)
 def test_gateway_health_includes_its_fleet_server(tmp_path: Path) -> None:
     server = {"listen": f"{LOOPBACK}:0", "repository": str(tmp_path / "repository")}

@@ -146,7 +146,6 @@ def test_names_that_are_invalid_on_windows_and_fat_are_escaped(repository, gatew
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_a_stick_goes_through_a_real_fat_file_system(tmp_path, repository, gateway, stick):
     require("mtools")
     repository.roll_out("maps", "AUX", "2.", OLD)
@@ -164,7 +163,7 @@ def test_a_stick_goes_through_a_real_fat_file_system(tmp_path, repository, gatew
     assert gateway.install() == {"AUX": OLD, "Meters": OLD, "meters": NEW}
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_stick_pulled_out_at_any_read_changes_nothing(repository, gateway, stick, updated, monkeypatch):
     folder = export_stick(repository, stick).folder
     away = stick.with_name("away")
@@ -208,7 +207,7 @@ def flip_last_bit(path):
     path.write_bytes(data[:-1] + bytes((data[-1] ^ 1,)))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [

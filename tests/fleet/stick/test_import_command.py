@@ -27,7 +27,7 @@ from tests.system.conftest import background, make_gateway, plant  # noqa: F401 
 from tests.system.waiting import ROOT, until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(400)]
 
 BRIEF = Policy(watch_s=1)
 MAPS = {"meters/acme-meter.yaml": MAP.format(address=100)}

@@ -95,7 +95,6 @@ print("serial", reports.read_reports(found).reports[0].report.serial)'
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_real_exfat_stick_mounts_only_with_updates_and_receives_reports(tmp_path, repository, gateway):
     helper = require("exfat-fuse")
     if os.geteuid() != 0 or not Path("/dev/loop-control").exists():

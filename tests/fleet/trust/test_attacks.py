@@ -49,7 +49,7 @@ NEWEST = {  # after maps meters 1.5 was published
 }
 
 
-@pytest.fixture(params=[pytest.param("server", marks=pytest.mark.long), "stick"])
+@pytest.fixture(params=[pytest.param("server", marks=pytest.mark.integration), "stick"])
 def source(request, repository, tmp_path, monkeypatch) -> Iterator[Source]:
     """The repository's folder, as the agent reads it."""
     if request.param == "stick":

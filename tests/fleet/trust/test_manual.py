@@ -92,7 +92,8 @@ def test_each_recipe_has_a_test():
 
 
 @pytest.mark.parametrize(
-    "title", [pytest.param(title, marks=[] if "timestamp" in title else pytest.mark.long) for title in LOST]
+    "title",
+    [pytest.param(title, marks=[] if "timestamp" in title else pytest.mark.integration) for title in LOST],
 )
 def test_lost_key_is_replaced_and_gateways_accept_the_new_one(site, title):
     gateways = [site.gateway(), site.gateway("hospital")]
@@ -180,8 +181,8 @@ with pkcs11.lib(sys.argv[1]).get_token(token_label="fleet").open(user_pin="4711"
     "curve",
     [
         "secp256r1",
-        pytest.param("secp384r1", marks=pytest.mark.long),
-        pytest.param("1.3.101.112", id="ed25519", marks=pytest.mark.long),
+        pytest.param("secp384r1", marks=pytest.mark.integration),
+        pytest.param("1.3.101.112", id="ed25519", marks=pytest.mark.integration),
     ],
 )
 def test_a_key_in_softhsm_signs(publisher, monkeypatch, curve):

@@ -52,7 +52,6 @@ def test_keys_with_a_passphrase(engineer, monkeypatch):
     assert "Publication 2" in engineer.run("renew repo --passphrase-file phrase")
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_openssl_reads_a_key_with_a_passphrase(tmp_path):
     public = keys.make_key(tmp_path, "anna", passphrase="secret")
@@ -225,7 +224,7 @@ def test_concurrent_commands_are_rejected(publisher):
         assert "another command is changing repo" in publisher.run_failing("renew repo")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("changes_root", [False, True])
 def test_publication_interrupted_at_any_write_is_atomic(repository, tmp_path, monkeypatch, changes_root):
     repository.add("maps", "meters", "1.5", METER)

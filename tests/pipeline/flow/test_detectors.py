@@ -40,7 +40,7 @@ def numenta_score(series):
     return anomaly_benchmark.score(series, alarms)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @needs_data
 @pytest.mark.parametrize("folder", ["real[!T]*", pytest.param("*", marks=pytest.mark.long)])
 def test_outlier_scores_above_fifty_in_the_numenta_benchmark(folder):
@@ -51,7 +51,7 @@ def test_outlier_scores_above_fifty_in_the_numenta_benchmark(folder):
     assert points > 50
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.skipif(not HELD_OUT.exists(), reason=f"the labelled data of {HELD_OUT} is not here")
 def test_the_numenta_benchmark_on_series_that_were_not_used_for_tuning():
     points = numenta_score(anomaly_benchmark.read(HELD_OUT / "nab", "*"))
@@ -66,7 +66,7 @@ def process(name, data=DATA):
     return rows if len(rows[0]) == 52 else list(zip(*rows, strict=True))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @needs_data
 @pytest.mark.parametrize(
     ("data", "faults"),
@@ -146,7 +146,7 @@ def select_columns(rows, columns):
     return [[row[column] for column in columns] for row in rows]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", [1, 2])
 def test_four_normal_weeks_raise_at_most_one_false_alarm_each(seed):
     alarms = alarms_of(list(plant(seed)))

@@ -55,7 +55,7 @@ def test_group_is_one_block_and_reads_back_unchanged() -> None:
     assert numbers(bench.backlog(bench.cursor())) == [(1, seq) for seq in range(1, 51)]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_truncated_compressed_log_keeps_every_complete_group() -> None:
     disk = groups((3, 4, 5))
     original, salt = bytes(segment_inode(disk).content), salt_of(disk)
@@ -81,7 +81,7 @@ def copy_of(disk: FaultyFileSystem) -> FaultyFileSystem:
     return other
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_flipped_bit_loses_at_most_its_group_and_is_reported() -> None:
     disk = groups((3, 4, 5))
     original, salt = bytes(segment_inode(disk).content), salt_of(disk)
@@ -180,7 +180,7 @@ def test_format_1_log_stays_readable_and_continues_in_a_new_segment(
     assert (disk.entries[files[0]].content[8], disk.entries[files[-1]].content[8]) == (1, FORMAT)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_seeking_works_in_compressed_segments() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=PACKED)

@@ -113,7 +113,7 @@ ROUNDS = 20
 PACKED = msgspec.structs.replace(SMALL, compression=Compression.ZSTD, segment_bytes=600)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("seed", "settings"),
     [
@@ -196,7 +196,7 @@ THIN = msgspec.structs.replace(SMALL, segment_bytes=1600, cursor_save_ms=10_000)
 THIN_PACKED = msgspec.structs.replace(THIN, compression=Compression.ZSTD)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("settings", [THIN, THIN_PACKED])
 def test_a_crash_at_every_operation_of_thinning_loses_nothing_uncounted(
     settings: JournalSettings, salts: Callable[[int], None]

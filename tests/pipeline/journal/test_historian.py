@@ -480,7 +480,7 @@ def test_query_reads_only_what_it_needs_before_and_after_the_clock_is_set(
     assert past.disk.bytes_read < total_bytes // 5
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("compression", list(Compression))
 def test_history_is_the_same_with_and_without_compression(
     compression: Compression, monkeypatch: pytest.MonkeyPatch

@@ -206,7 +206,7 @@ def test_without_retention_segments_are_deleted_once_delivered() -> None:
     assert bench.journal.stats().history is None
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_start_with_a_long_history_reads_no_sealed_segment() -> None:
     disk = FaultyFileSystem()
     bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)

@@ -54,7 +54,7 @@ def run_timed(bench: Bench, count: int) -> None:
         bench.journal.commit()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @BOTH
 def test_outage_is_covered_evenly_and_each_gap_has_a_count(settings: object) -> None:
     bench, cursor = open_thin(FaultyFileSystem(), settings)
@@ -166,7 +166,7 @@ def test_reader_inside_a_rewritten_segment_misses_nothing(settings: object) -> N
     assert bench.journal.stats().quarantined_ranges == 0
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_thinning_falls_back_to_dropping_until_the_disk_has_space(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -82,7 +82,7 @@ def test_all_maps_that_read_hl7_are_checked() -> None:
     assert {path.stem for path in files if load_document_map(path).read.type == "hl7v2"} == set(NAMES)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @needs_corpora
 @pytest.mark.parametrize("name", NAMES)
 def test_no_value_of_a_sample_is_dropped(name: str) -> None:
@@ -90,7 +90,7 @@ def test_no_value_of_a_sample_is_dropped(name: str) -> None:
 
 
 @needs_corpora
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("shard", range(SHARDS))
 @pytest.mark.parametrize("name", NAMES)
@@ -108,7 +108,7 @@ OBX|6|NM|f||<0.01|10^9/L|||||F
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["oru-to-fhir", "oru-r01-to-observation"])
 def test_results_are_carried_and_not_merely_listed(name: str) -> None:
     """Values, comparators, units, ranges, flags, status and time of day."""

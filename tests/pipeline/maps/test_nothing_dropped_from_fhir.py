@@ -155,13 +155,13 @@ def dicom_objects() -> Iterator[tuple[str, bytes]]:
 
 
 @needs_corpora
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("name", SUBJECTS)
 def test_no_value_of_the_fhir_corpora_is_dropped(name: str) -> None:
     assert check(name, fhir_documents(name), is_complete=True)["documents"] >= 10
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @needs_corpora
 @pytest.mark.parametrize("name", ["bundle-to-adt", "bundle-to-orm", "observation-to-json"])
 def test_no_field_path_of_the_fhir_corpora_is_dropped(name: str) -> None:
@@ -169,7 +169,7 @@ def test_no_field_path_of_the_fhir_corpora_is_dropped(name: str) -> None:
 
 
 @needs_corpora
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("name", [name for name in SUBJECTS if "json" not in name])
 def test_messages_built_from_the_fhir_corpora_are_valid(name: str) -> None:
     for title, data in fhir_documents(name):
@@ -190,7 +190,7 @@ def test_no_dicom_attribute_is_dropped(*, is_complete: bool) -> None:
     assert check("study-to-fhir", dicom_objects(), is_complete=is_complete)["carried"] >= 15
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_the_studies_of_all_dicom_objects_are_valid() -> None:
     for title, data in dicom_objects():
         try:

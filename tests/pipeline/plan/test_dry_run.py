@@ -42,7 +42,7 @@ def dry_run(config_dir: Path, **files: str | None) -> ConfigDryRunResult:
     )
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_dry_run_reports_what_a_reload_would_interrupt(home: Path) -> None:
     same = dry_run(home, gateway_yaml=SITE + "# a comment\n").effect
     assert same == Effect()
@@ -52,7 +52,7 @@ def test_dry_run_reports_what_a_reload_would_interrupt(home: Path) -> None:
     )
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_added_and_removed_files_are_taken_into_account(home: Path) -> None:
     new = OVEN.replace("oven", "press").replace("link: a", "link: b")
     effect = dry_run(home, devices__press_yaml=new, devices__oven_yaml=None).effect
@@ -60,7 +60,7 @@ def test_added_and_removed_files_are_taken_into_account(home: Path) -> None:
     assert not (home / "devices" / "press.yaml").exists()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_errors_use_paths_relative_to_the_configuration(home: Path) -> None:
     (error,) = dry_run(home, devices__oven_yaml=OVEN.replace("unit: 1", "unit: x")).errors
     assert error.startswith("devices/oven.yaml:1:33: found 'x', expected")

@@ -137,7 +137,7 @@ def test_built_in_drivers_and_document_types_are_available() -> None:
     assert all(DocumentKinds()[name] is not None for name in DocumentKinds())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_gateway_without_the_folder_of_a_driver_runs_the_others(tmp_path: Path) -> None:
     for folder in ("gateway", "drivers"):
         shutil.copytree(

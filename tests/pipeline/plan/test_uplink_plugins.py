@@ -195,7 +195,7 @@ def test_a_package_cannot_override_a_built_in_uplink() -> None:
     assert problem.endswith("is ignored: the gateway has a built-in uplink mqtt")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_site_loads_only_the_uplinks_that_it_names() -> None:
     loaded = modules_loaded_by(COMPILE_SITE, "configs/demo")
     assert_not_loaded(["gateway.uplink.sparkplug"], loaded)

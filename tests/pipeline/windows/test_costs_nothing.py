@@ -28,7 +28,7 @@ def loaded_modules(directory: Path, more: str) -> set[str]:
     return modules_loaded_by(COMPILE_SITE, directory)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_window_modules_are_loaded_only_if_used(tmp_path: Path) -> None:
     windows = [f"gateway.{package}.windows" for package in ("config", "pipeline", "pipeline.plan")]
     assert_not_loaded(windows, loaded_modules(tmp_path, ""))
@@ -50,7 +50,7 @@ def test_devices_of_a_template_share_their_tag_definitions(tmp_path: Path) -> No
     assert first.layout.index is second.layout.index
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_additional_devices_use_few_bytes_per_windowed_tag(tmp_path: Path) -> None:
     """A point alone would take 128 bytes, and the tag's configuration as much again."""
     registers, functions = range(40), ("mean", "min", "max", "count", "total")

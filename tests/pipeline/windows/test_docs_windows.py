@@ -90,7 +90,7 @@ class Press(Plant):
                 self.hub.put(Batch(layout=layout, values=values, received_ns=now_ns, monotonic_ns=now_ns))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_oee_of_a_day(tmp_path: Path) -> None:
     """Eight hours are planned and the press runs for six.
 

@@ -29,7 +29,6 @@ def test_the_server_agrees_with_the_model(site: Hospital, seed: int) -> None:
     assert mismatch is None, str(mismatch)
 
 
-@pytest.mark.long
 @pytest.mark.kills
 @seeds(1, of=10)
 def test_restarts_and_lost_responses_change_nothing(site: Hospital, seed: int) -> None:

@@ -21,7 +21,7 @@ cli.main()
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.timeout(600)
 def test_histories_continue_across_the_upgrade(tmp_path: Path) -> None:
     release = unpack_release(tmp_path / "release")

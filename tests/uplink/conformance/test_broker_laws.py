@@ -5,7 +5,7 @@ import pytest
 from tests.uplink.conformance.laws import check_law, laws_of
 from tests.uplink.conformance.mosquitto_rigs import MqttRig, SparkplugRig, mosquitto_rig
 
-pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 
 @pytest.mark.parametrize("law", laws_of("mqtt"))

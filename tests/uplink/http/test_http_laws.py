@@ -6,7 +6,7 @@ from tests.uplink.conformance.laws import check_law, laws_of
 from tests.uplink.conformance.rig import Rig
 from tests.uplink.http.receiver import Response, receiving
 
-pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 
 class HttpRig(Rig):

@@ -10,7 +10,7 @@ from tests.system.waiting import Background, until
 from tests.uplink.conformance.laws import check_law, laws_of
 from tests.uplink.conformance.rig import Rig
 
-pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 QUICK = {"kind": "influx", "timeout": "2s", "batch": {"every": "50ms"}}
 

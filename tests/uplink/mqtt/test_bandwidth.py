@@ -53,7 +53,7 @@ async def offer(rig):
             Broker,
             1,
             (GPRS, EDGE, UMTS, LTE, GPRS, UMTS, EDGE),
-            marks=pytest.mark.long,
+            marks=pytest.mark.integration,
             id="2G to LTE and back",
         ),
         pytest.param(Broker, 1, (GPRS, EDGE, GPRS), id="2G to EDGE and back"),
@@ -61,10 +61,10 @@ async def offer(rig):
             BatchingBroker,
             1,
             (GPRS, EDGE, UMTS, LTE, EDGE),
-            marks=pytest.mark.long,
+            marks=pytest.mark.integration,
             id="acknowledged in groups",
         ),
-        pytest.param(Broker, 0, (GPRS, UMTS, EDGE), marks=pytest.mark.long, id="QoS 0"),
+        pytest.param(Broker, 0, (GPRS, UMTS, EDGE), marks=pytest.mark.integration, id="QoS 0"),
     ],
 )
 def test_estimate_matches_the_throughput_ten_seconds_after_each_change(broker, qos, steps):

@@ -31,7 +31,7 @@ def assert_in_order(broker):
         assert numbers[-1] == max(numbers), topic
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("rate", [10, 100])
 def test_a_broker_that_drops_above_a_rate_gets_everything(rate):
     async def main():
@@ -48,7 +48,7 @@ def test_a_broker_that_drops_above_a_rate_gets_everything(rate):
     run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_steady_traffic_below_the_rate_limit_keeps_up():
     async def main():
         broker = Throttling(100)
@@ -92,7 +92,7 @@ def test_slow_link_is_fully_used_and_never_dropped(bits_per_s, latency_s):
     run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("bits_per_s", "buffer_bytes", "in_flight"),
     [

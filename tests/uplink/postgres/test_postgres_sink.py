@@ -486,7 +486,6 @@ def test_the_manual_lists_the_columns_and_its_sql_runs(database, make_driver):
         database.execute(example)
 
 
-@pytest.mark.long
 def test_everything_works_through_pgbouncer(server, database, make_driver, tmp_path):
     database.execute("CREATE TABLE runs (speed real, count int)", as_owner=True)
     with pgbouncer(server) as port:
@@ -508,7 +507,6 @@ def test_everything_works_through_pgbouncer(server, database, make_driver, tmp_p
     assert counts == [[(6,)], [(3,)], [(3,)]]
 
 
-@pytest.mark.long
 def test_tls_verifies_the_server_and_presents_the_certificate(make_driver, tmp_path):
     authority = Authority(tmp_path, "authority")
     with postgres() as server:
@@ -531,7 +529,6 @@ def test_tls_verifies_the_server_and_presents_the_certificate(make_driver, tmp_p
         make_driver(**trusting, cert=str(cert), key_file=str(key_file), password_file=None).open()
 
 
-@pytest.mark.long
 def test_a_text_that_the_encoding_lacks_is_refused(server, make_driver):
     driver = make_driver(url=server.create_database("TEMPLATE template0 ENCODING LATIN1").url()).open()
     with pytest.raises(BatchRefusedError, match="22P05"):

@@ -16,7 +16,7 @@ from tests.cluster.storage.storage_process import Metadata, Storage
 from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(300)]
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from tests.cluster.workload import Workload
 from tests.system.waiting import Background, until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(300)]
 
 NAME = "plant"
 Make = Callable[[], Any]
@@ -70,7 +70,10 @@ async def follow(make: Make, stopped: asyncio.Event) -> tuple[dict[bytes, Any], 
 
 @pytest.mark.parametrize(
     ("new_servers", "new_engine"),
-    [(EtcdMembers, EtcdEngine), (NatsServers, partial(NatsEngine, log_bytes=100_000))],
+    [
+        (EtcdMembers, EtcdEngine),
+        pytest.param(NatsServers, partial(NatsEngine, log_bytes=100_000), marks=pytest.mark.long),
+    ],
     ids=["etcd", "nats"],
 )
 def test_client_histories_are_linearizable(new_servers: Any, new_engine: Any, tmp_path: Path) -> None:

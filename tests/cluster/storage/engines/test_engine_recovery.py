@@ -23,7 +23,7 @@ from tests.cluster.storage.engines.etcd_rig import restore_etcd
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.objects.site import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.long]
+pytestmark = pytest.mark.interop
 
 
 @asynccontextmanager
@@ -92,6 +92,7 @@ def test_restored_etcd_is_detected_although_its_revision_passed_the_old_one(tmp_
 
 
 @pytest.mark.parametrize("writes", [1, 30], ids=["shorter log", "longer log"])
+@pytest.mark.long
 def test_a_copy_follows_a_restored_nats(tmp_path: Path, writes: int) -> None:
     data, backup = tmp_path / "nats0", tmp_path / "backup"
 

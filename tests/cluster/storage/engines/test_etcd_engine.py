@@ -155,7 +155,6 @@ def test_tls_and_a_user_restricted_to_the_gateway_keys(tmp_path: Path) -> None:
         asyncio.run(run(etcd))
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_site_stores_its_keys_in_etcd_as_configured(etcd: EtcdMembers, tmp_path: Path) -> None:
     section = {"engine": "etcd", "etcd": {"addresses": list(etcd.settings().addresses)}}

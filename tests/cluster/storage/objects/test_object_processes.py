@@ -15,7 +15,7 @@ from tests.cluster.storage.objects.uploads import Content, CuttingProxy, Uploade
 from tests.cluster.storage.storage_process import Storage
 from tests.system.process import no_tracebacks
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(1200)]
 CUTS = 10
 MEMORY_KB_MAX = 16 << 10
 

@@ -19,7 +19,7 @@ from tests.cluster.storage.storage_process import Storage
 from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.kills, pytest.mark.long]
+pytestmark = pytest.mark.kills
 
 
 @pytest.fixture

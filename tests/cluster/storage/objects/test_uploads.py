@@ -13,7 +13,7 @@ from tests.cluster.storage.objects.uploads import Content, CuttingProxy, Uploade
 CUTS = 10
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_each_cut_resends_at_most_one_chunk(tmp_path: Path) -> None:
     async def main() -> None:
         content = Content(1, (12 << 20) + 77)

@@ -103,7 +103,7 @@ MUTANTS = (
 )
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.__name__)
 def test_mutant_is_detected(mutant, monkeypatch) -> None:
     mutant(monkeypatch)

@@ -48,7 +48,6 @@ def test_rejected_commit_discards_unreferenced_chunks(tmp_path: Path) -> None:
 
 
 @pytest.mark.kills
-@pytest.mark.long
 def test_the_command_and_the_client_leave_nothing_on_the_disk(tmp_path: Path) -> None:
     south, file = RealSites(tmp_path, rules=[RULE])["south"], tmp_path / "file"
     file.write_bytes(SECRET * 500_000)

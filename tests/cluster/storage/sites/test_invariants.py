@@ -180,7 +180,7 @@ class StopsAtAStuckKey(CombinationSimulation):
         return super().parts(site)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("faulty", "rule", "kind", "invariant"),
     [

@@ -17,7 +17,7 @@ from tests.cluster.storage.sites.site_processes import RealSite, RealSites
 from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.kills, pytest.mark.long]
+pytestmark = pytest.mark.kills
 RULES = [
     {
         "match": "batches/*",

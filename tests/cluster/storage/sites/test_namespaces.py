@@ -40,7 +40,7 @@ from tests.cluster.storage.sites.wan_link import WanLink
 from tests.system.waiting import ROOT, Background, until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(1200)]
 NUMBERS = {"north": 1, "south": 2, "west": 3}
 DELAY_S = 0.04
 RPO_S, RTO_S = 5, 45

@@ -49,7 +49,7 @@ def test_changes_wait_for_a_cheaper_link_as_long_as_the_rpo_allows() -> None:
     run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_unread_copy_is_paused_until_it_is_read() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive"]}]
 
@@ -75,7 +75,7 @@ def test_unread_copy_is_paused_until_it_is_read() -> None:
     run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_recipes_of_a_shift_are_replicated_before_it_begins() -> None:
     """They are not read in other shifts, and change at any time."""
     rules = [{"match": "recipes/*", "at": AT, "policies": ["predictive"]}]
@@ -121,7 +121,7 @@ def test_invalid_measurements_are_ignored_and_reported_once() -> None:
     run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_tuner_measures_replication_delay(monkeypatch: pytest.MonkeyPatch) -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["auto_tune"]}]
 
@@ -140,7 +140,7 @@ def test_tuner_measures_replication_delay(monkeypatch: pytest.MonkeyPatch) -> No
     run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_learned_state_survives_an_agent_restart() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive", "auto_tune"]}]
 

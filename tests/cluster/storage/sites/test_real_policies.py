@@ -19,7 +19,7 @@ from tests.peers import mosquitto
 from tests.system.waiting import LOOPBACK, until
 from tests.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.kills, pytest.mark.long]
+pytestmark = pytest.mark.kills
 BOTH = ["north", "south"]
 
 

@@ -9,7 +9,7 @@ import pytest
 from tests.cluster.storage.sites.site_processes import RealSites
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.kills, pytest.mark.long]
+pytestmark = pytest.mark.kills
 
 
 def test_writes_of_a_deposed_leader_are_recovered_and_dismissed(tmp_path: Path) -> None:

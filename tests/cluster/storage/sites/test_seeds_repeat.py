@@ -31,7 +31,7 @@ def traffic(trial: str, seed: int) -> tuple[int, int]:
     return len(left), zlib.crc32(repr(left).encode())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("trial", TRIALS)
 def test_runs_are_identical_under_different_hash_seeds(trial: str) -> None:
     first, second = [

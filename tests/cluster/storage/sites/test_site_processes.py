@@ -46,7 +46,6 @@ def test_sites_reconnect_after_their_agent_was_killed(tmp_path: Path) -> None:
         recorder.check()
 
 
-@pytest.mark.long
 def test_a_recipe_is_released_at_both_sites_or_at_neither(tmp_path: Path) -> None:
     rule = {"match": "released/*", "at": ["north", "south"], "all_or_none": True}
     with RealSites(tmp_path, rules=[rule]) as sites:
@@ -71,7 +70,6 @@ def test_a_recipe_is_released_at_both_sites_or_at_neither(tmp_path: Path) -> Non
         recorder.check()
 
 
-@pytest.mark.long
 def test_operator_resolves_a_conflict(tmp_path: Path) -> None:
     with RealSites(tmp_path, rules=[{"match": "recipes/*", "at": ["north", "south"]}]) as sites:
         north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
@@ -93,7 +91,6 @@ def test_operator_resolves_a_conflict(tmp_path: Path) -> None:
         recorder.check()
 
 
-@pytest.mark.long
 def test_manual_failover_and_give_back(tmp_path: Path) -> None:
     with RealSites(
         tmp_path, rules=[{"match": "orders/*", "at": ["north", "south"], "lead": "north"}]

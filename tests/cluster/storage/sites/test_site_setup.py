@@ -126,7 +126,6 @@ def test_a_reload_notices_each_replaced_file(north):
         (north / name).write_bytes(original)
 
 
-@pytest.mark.long
 @pytest.mark.kills
 def test_real_sites_use_these_certificates_and_verify_their_copies(tmp_path):
     certs = tmp_path / "certs"

@@ -17,7 +17,7 @@ from tests.cluster.storage.sites.site_processes import RealSites
 from tests.release import release_prefix, unpack_release
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(900)]
 BOTH = ["north", "south"]
 RULES = [
     {"match": "plain/*", "at": BOTH},

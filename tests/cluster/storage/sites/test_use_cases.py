@@ -17,7 +17,7 @@ from tests.cluster.storage.sites.site_processes import RealSite, RealSites
 from tests.cluster.storage.sites.wan_link import WanLink
 from tests.system.waiting import Background, until
 
-pytestmark = [pytest.mark.kills, pytest.mark.long]
+pytestmark = pytest.mark.kills
 RULES = [
     {"match": "recipes/*", "at": ["north", "south"]},
     {"match": "released/*", "at": ["north", "south"], "all_or_none": True},

@@ -119,7 +119,7 @@ def test_probe_finds_devices_behind_a_router():
             invoke(probe, address, "--instance", "7")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_scan_lists_devices_and_duplicate_instances():
     routed = [air_handler(2002, network=5, mac=bytes([mac])) for mac in (12, 13)]
     wait = ("--wait", f"{int(scaled_timeout(0.4) * 1000)}ms")

@@ -146,7 +146,7 @@ def test_other_files_are_rejected(file, text, message):
         read_ede(text.encode(), file)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("drivers.bacnet.tools.ede.ROWS_MAX")
 def test_the_number_of_rows_is_limited(file):
     rows = HEADING + "".join(f"k;1;same;0;{n}\n" for n in range(ROWS_MAX - 1))

@@ -38,7 +38,6 @@ def seen_by(client, *, window):
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_bacpypes3_uses_the_simulator():
     assert seen_by("bacpypes3", window=4) == {
         "instance": 1001,

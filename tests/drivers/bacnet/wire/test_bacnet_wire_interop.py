@@ -27,7 +27,6 @@ def test_every_service_with_bacpypes3():
         asyncio.run(main())
 
 
-@pytest.mark.long
 def test_rusty_bacnet_behind_a_router_and_a_bbmd(tmp_path):
     for peer in ("bacpypes3", "rusty-bacnet", "ip", "tshark", "text2pcap"):
         require(peer)

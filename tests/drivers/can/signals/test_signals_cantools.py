@@ -59,7 +59,7 @@ def is_same(actual, expected):
     return math.isclose(actual, expected, rel_tol=1e-12, abs_tol=1e-9)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("file", FILES, ids=lambda path: path.name)
 def test_values_and_frames_match_cantools(file):
     peers = cantools_messages(file)

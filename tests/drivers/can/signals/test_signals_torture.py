@@ -35,7 +35,7 @@ class CountingReadings:
         self.values += len(values)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_random_frames_use_bounded_memory():
     (message,) = read_dbc(DATABASE, "x.dbc").messages
     readings, dice = CountingReadings(), random.Random(5)

@@ -80,7 +80,7 @@ def test_reactor_thread_does_not_consume_response_awaited_by_sender():
         association._reactor_checkpoint.set()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_progressing_transfer_may_exceed_the_timeout(large):
     timeout_s = scaled_timeout(1)
     with sending_to_archive(
@@ -89,7 +89,7 @@ def test_progressing_transfer_may_exceed_the_timeout(large):
         assert sending.send(large) == {"status": 0}
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_archive_that_stops_reading_times_out(large):
     over = threading.Event()
     with sending_to_archive(
@@ -101,7 +101,7 @@ def test_archive_that_stops_reading_times_out(large):
             over.set()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_slow_transfer_reports_progress(large, monkeypatch):
     monkeypatch.setattr(progress, "INTERVAL_S", 0.001)
     notices = []

@@ -8,7 +8,7 @@ from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import edited
 from tests.peers import require
 
-pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.long]
+pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
 
 def test_edits_combine_with_every_destination_feature(tmp_path):

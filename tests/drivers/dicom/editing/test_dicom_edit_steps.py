@@ -282,7 +282,7 @@ def test_a_missing_character_set_can_be_declared():
     assert "Müller".encode() in edit(data, {"set": {"SpecificCharacterSet": "ISO_IR 100"}}, UTF_8)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("code", "unwanted"),
     [

@@ -21,35 +21,29 @@ def _peers() -> None:
     require("ip")
 
 
-@pytest.mark.long
 def test_orders_become_a_worklist(tmp_path: Path) -> None:
     run_in_namespace(worklist.orders_become_a_worklist, tmp_path)
 
 
-@pytest.mark.long
 def test_orders_with_an_ipc_segment(tmp_path: Path) -> None:
     if not worklist.IMAGING_ORDER.exists():
         pytest.skip(f"{worklist.IMAGING_ORDER} is missing: an order of dcm4che")
     run_in_namespace(worklist.orders_with_an_ipc_segment, tmp_path)
 
 
-@pytest.mark.long
 def test_responses_use_a_suitable_character_set(tmp_path: Path) -> None:
     run_in_namespace(worklist.character_sets, tmp_path)
 
 
-@pytest.mark.long
 def test_custom_field_paths_and_incomplete_orders(tmp_path: Path) -> None:
     run_in_namespace(worklist.custom_field_paths, tmp_path)
 
 
-@pytest.mark.long
 def test_procedure_steps_update_entry_status(tmp_path: Path) -> None:
     require("dcmjs-dimse")
     run_in_namespace(worklist.procedure_steps, tmp_path)
 
 
-@pytest.mark.long
 def test_procedure_steps_reach_another_system(tmp_path: Path) -> None:
     require("dcmjs-dimse")
     run_in_namespace(worklist.procedure_steps_for_another_system, tmp_path)

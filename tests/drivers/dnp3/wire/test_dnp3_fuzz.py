@@ -113,7 +113,7 @@ def count_reachable(session: object) -> int:
     return len(seen)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_outstation_does_not_leak_on_corrupted_requests() -> None:
     dice = random.Random(1)
     settings = OutstationSettings(functions=frozenset(Function), confirm_s=1)

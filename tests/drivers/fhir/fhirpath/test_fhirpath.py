@@ -314,7 +314,7 @@ def test_untrusted_patterns_do_not_backtrack() -> None:
     assert time.process_time() - started < scaled_timeout(1)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("drivers.fhir.fhirpath.context.STEPS_MAX")
 def test_evaluation_steps_are_limited() -> None:
     deep: dict[str, Any] = {"resourceType": "Questionnaire"}

@@ -84,7 +84,6 @@ def as_rule(type_name: str, key: str, resource: Any, context: Context) -> list[s
     return ["true" if is_met(resource, context) else "empty"]
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.parametrize("share", range(8))
 @pytest.mark.timeout(300)

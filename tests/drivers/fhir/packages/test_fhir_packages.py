@@ -50,7 +50,7 @@ def archive(path: Path, members: dict[str, Any]) -> Path:
     return path
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_us_core_is_the_same_in_every_form(tmp_path: Path) -> None:
     if not US_CORE.is_file():
         pytest.skip("the package is not there")

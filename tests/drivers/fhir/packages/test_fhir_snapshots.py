@@ -113,7 +113,6 @@ def test_us_core_has_the_same_snapshots() -> None:
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_the_standard_has_the_same_snapshots() -> None:
     folder = Path(require("fhirpath")) / "node_modules/@medplum/definitions/dist/fhir/r4"
     different = set()

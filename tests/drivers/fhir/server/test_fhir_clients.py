@@ -99,7 +99,6 @@ def run_client(folder: Path, command: list[str], **environment: str) -> dict[str
         background.close()
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_fhir_kit_client(tmp_path: Path) -> None:
     program = Path(require("fhir-rest")) / "client.js"

@@ -64,7 +64,7 @@ def at(minute: int) -> str:
     return f"2020013108{minute:02}00+0100"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_each_field_stays_when_empty_and_only_it_is_deleted_by_a_null() -> None:
     full = message(FIELDS)
     complete = content(apply_transactions(full))

@@ -253,7 +253,7 @@ def test_wrong_json_types_are_errors_and_never_raise(type_: str) -> None:
             waiting += [original] if isinstance(original, dict | list) else []
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_documents_are_checked_in_linear_time() -> None:
     """16 times the entries take 16 times as long; quadratic work would take 256 times."""
 

@@ -79,7 +79,6 @@ def test_no_codes_of_snomed_ct_are_listed() -> None:
 
 
 @pytest.mark.interop
-@pytest.mark.long
 def test_script_reproduces_bundled_definitions() -> None:
     script, packed = runpy.run_path(str(SCRIPT)), io.BytesIO()
     folder = Path(require("fhir")) / "node_modules/@medplum/definitions/dist/fhir/r4"

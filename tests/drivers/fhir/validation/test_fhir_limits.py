@@ -131,7 +131,7 @@ MANY: Mapping[str, Callable[[int], bytes]] = {
 }
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("name", MANY)
 def test_time_and_memory_grow_linearly(name: str) -> None:
     """16 times the input takes 16 times as long; quadratic work would take 256 times."""
@@ -169,7 +169,7 @@ def with_unknown_names(number: int) -> bytes:
     return json.dumps(resource).encode()
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_unknown_urls_are_not_cached() -> None:
     """A gateway validates resources for years without a restart."""
     for number in range(300):

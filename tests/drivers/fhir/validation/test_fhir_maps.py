@@ -157,7 +157,6 @@ def test_only_good_quality_becomes_a_value(value: Any, quality: dict[str, str]) 
     assert not [key for key in result if key.startswith("value") or key == "component"]
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @needs_messages
 def test_every_resource_passes_third_party_validator() -> None:
@@ -170,7 +169,6 @@ def test_every_resource_passes_third_party_validator() -> None:
     assert [errors for errors in faults(several) if errors] == []
 
 
-@pytest.mark.long
 @pytest.mark.interop
 @needs_messages
 def test_resent_transaction_adds_nothing() -> None:
@@ -320,7 +318,7 @@ def test_rejection_names_field_but_not_its_content(at: str) -> None:
     assert "SECRET" not in str(raised.value)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @needs_messages
 def test_damaged_messages_become_valid_bundles_or_are_rejected() -> None:
     """Error messages do not reveal the content."""

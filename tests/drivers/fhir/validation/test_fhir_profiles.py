@@ -333,7 +333,7 @@ def test_us_core_valid_and_invalid_resources() -> None:
             assert planted.startswith(error_path) or error_path.startswith(planted)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.skipif(not US_CORE.is_file(), reason="the package US Core is not there")
 def test_validate_command_with_package(tmp_path: Path) -> None:
     profile_url = "http://hl7.org/fhir/us/core/StructureDefinition/us-core-patient"

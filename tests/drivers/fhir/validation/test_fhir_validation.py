@@ -79,7 +79,7 @@ def test_a_file_can_have_a_resource_on_each_line() -> None:
     assert verdict.summary == "2 resources"
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.skipif(not EXAMPLES.is_dir(), reason="the official examples are not there")
 def test_official_examples_are_valid() -> None:
     files = sorted(EXAMPLES.glob("*.json"))

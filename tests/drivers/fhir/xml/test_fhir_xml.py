@@ -51,7 +51,7 @@ def sorted_json(resource: Any) -> bytes:
     return write_json(resource)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_every_example_round_trips() -> None:
     resources = examples()
     assert len(resources) == 400
@@ -80,7 +80,6 @@ def loosely(value: Any) -> Any:
     )
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_xml_interoperates_with_peer() -> None:
     resources = examples()

@@ -70,7 +70,7 @@ def count_calls(session: Session, data: bytes) -> int:
     return count
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("size", [1 << 10, 1 << 16])
 @pytest.mark.parametrize("gathers", [False, True])
 @pytest.mark.parametrize(

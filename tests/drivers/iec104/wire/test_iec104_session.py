@@ -282,7 +282,7 @@ def test_a_gap_or_a_repetition_ends_the_connection(send: int) -> None:
         session.receive(i(send, 0), 1)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("role", Role)
 def test_numbers_wrap_at_32768(role: Role) -> None:
     session = controlling() if role is Role.CONTROLLING else controlled_session()
@@ -355,7 +355,7 @@ def test_stopdt_waits_for_the_owner() -> None:
     assert sent_frames(session) == ["S, acknowledges 1", "STOPDT con"]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_peer_without_a_window_is_stopped_before_numbers_repeat() -> None:
     session = controlling(acknowledgement=BY_OWNER)
     for n in range(32_767):

@@ -54,7 +54,7 @@ def test_probe_writes_only_when_confirmed(controller):
     assert controller.get("Count") == 23
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
@@ -73,7 +73,7 @@ def test_probe_names_what_is_wrong(controller, arguments, message):
     assert message in done.stdout + done.stderr
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_probe_reads_a_device_without_a_tag_list(controller):
     controller.unsupported.add(LIST_INSTANCES)
     assert "--type" in probe(controller).stderr

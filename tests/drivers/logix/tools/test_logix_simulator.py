@@ -54,7 +54,7 @@ def run_client(library, controller, writes, reads):
 
 
 @pytest.mark.interop
-@pytest.mark.parametrize("size", [4002, pytest.param(504, marks=pytest.mark.long)])
+@pytest.mark.parametrize("size", [4002, pytest.param(504, marks=pytest.mark.integration)])
 @pytest.mark.parametrize("library", ["pylogix", "pycomm3"])
 def test_a_client_writes_reads_and_lists_the_tags(library, size):
     controller = Controller(TAGS | LOGIX_TAGS | MANY, TYPES)
@@ -97,7 +97,6 @@ def test_pycomm3_decodes_whole_structures():
 
 
 @pytest.mark.interop
-@pytest.mark.long
 @pytest.mark.parametrize("library", ["pylogix", "pycomm3"])
 def test_a_client_uses_a_micro800(library):
     controller, values = Controller(TAGS, micro800=True), {"Count": 5, "Text": "abc", "On": True}
@@ -182,7 +181,7 @@ def test_a_huge_index_is_refused():
         controller_for(variables(("A[999999999]", "DINT")))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_the_plant_shows_what_the_controller_holds():
     link = SimulatedLink(load(Path(__file__).parents[4] / "configs/plant", kinds()), "washer")
     shown = link.move(12)

@@ -102,7 +102,7 @@ def test_circular_includes_are_rejected(home: Path) -> None:
         draft_of(home / "configuration.yaml")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_exponential_alias_expansion_is_rejected() -> None:
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{level}: &a{level} [{', '.join([f'*a{level - 1}'] * 10)}]" for level in range(1, 9)]

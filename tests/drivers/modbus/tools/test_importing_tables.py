@@ -449,7 +449,7 @@ def test_merged_and_non_numeric_cells_of_a_workbook() -> None:
     assert "list.xlsx:8:1: 'Dated' is skipped: found 'date 2026-02-01'" in remarks
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("gateway.pipeline.plan.tables.workbook._UNPACKED_MAX")
 def test_oversized_workbook_is_rejected_before_parsing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(subprocess, "run", None)  # the workbook reader process must not be started
@@ -461,7 +461,7 @@ def test_oversized_workbook_is_rejected_before_parsing(monkeypatch: pytest.Monke
         read(bomb.getvalue(), "list.xlsx")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_distant_cell_does_not_exhaust_memory() -> None:
     def fill(_: Any, sheet: Any) -> None:
         sheet.write_row(0, 0, ["Name", "Address", "Type"])

@@ -116,7 +116,7 @@ def test_unavailable_links_are_explained(tmp_path: Path) -> None:
     assert "--line: found '96'" in run("probe", "--port", "/dev/ttyNONE", "--line", "96", "1", "hr:0").stderr
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_port_in_use_by_a_gateway_is_explained() -> None:
     with simulator("--map", "configs/demo", "--pty") as running:
         port = running.addresses[0]
@@ -131,7 +131,7 @@ def test_port_in_use_by_a_gateway_is_explained() -> None:
         assert "SIM-" in read.stdout
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_timeouts_and_unexpected_responses_are_distinguished(address: str) -> None:
     del address
     exchange = Exchange(event=TimedOut(None, was_sent=True), sent=b"\1\2", received=b"\3\4", took_ns=10**9)
@@ -247,7 +247,7 @@ def test_a_pymodbus_server_with_holes_is_probed_and_scanned(tmp_path: Path) -> N
         assert f"# {expected}\n" in text or f"{expected}\n" in text
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_scan_of_a_simulated_site_gives_a_valid_configuration(tmp_path: Path) -> None:
     with simulator("--map", "configs/demo", "--listen", "127.0.0.1:0") as running:
         host = running.addresses[0]

@@ -89,7 +89,6 @@ def test_mbpoll_reads_and_writes_a_file_of_templates_over_tcp(map_file: str) -> 
         assert re.search(r"\[0\]:", mbpoll("-a", "2", "-r", "0", "-t", "3", *tcp))
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_mbpoll_on_a_pseudo_terminal_and_a_wrong_crc(map_file: str) -> None:
     require("mbpoll")
@@ -109,7 +108,7 @@ def test_mbpoll_on_a_pseudo_terminal_and_a_wrong_crc(map_file: str) -> None:
         "tcp",
         "tls",
         *(
-            pytest.param(other, marks=pytest.mark.long)
+            pytest.param(other, marks=pytest.mark.integration)
             for other in ("udp", "rtu_over_tcp", "ascii_over_tcp", "ascii")
         ),
     ],
@@ -174,7 +173,7 @@ def test_pymodbus_reads_and_writes_on_every_transport(transport: str, map_file: 
         asyncio.run(talk(running.addresses[0]))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_every_link_of_a_configuration_is_served(tmp_path: Path) -> None:
     links = (
         "a: {driver: modbus, host: 10.9.9.9}, "
@@ -190,7 +189,7 @@ def test_every_link_of_a_configuration_is_served(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (78, "--link: found 'c', expected a or b\n")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_a_map_by_its_name_and_by_its_file() -> None:
     for source in ("eastron-sdm120", "translation_maps/modbus/eastron-sdm120.yaml"):
         with simulator("--map", source, "--listen", "127.0.0.1:0") as running:
@@ -201,7 +200,7 @@ def test_a_map_by_its_name_and_by_its_file() -> None:
     assert "did you mean 'eastron-sdm630'" in done.stderr
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_exits_on_timeout_signal_or_quit_command() -> None:
     done = run("--map", DEMO, "--listen", "127.0.0.1:0", "--for", "300ms")
     assert done.returncode == 0

@@ -66,7 +66,7 @@ def test_there_is_a_case_for_every_kind() -> None:
     assert {Kind(rule.partition(",")[0]) for _transport, rule in CASES} == set(Kind)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(("transport", "rule"), CASES)
 def test_fault_causes_no_wrong_values_and_driver_recovers(transport: str, rule: str) -> None:
     plc = plc_with_unique_values(transport)

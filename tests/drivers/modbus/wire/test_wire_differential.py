@@ -268,7 +268,6 @@ def compare(server: Callable[[], object], reasons: dict[str, Reason], *, damages
 FUNCTIONS = (1, 2, 3, 4, 5, 6, 15, 16, 22, 23, 9, 65, 100)  # 9 is reserved, 65 and 100 are user defined
 
 
-@pytest.mark.long
 def test_responses_match_libmodbus_or_a_clause_explains_why() -> None:
     """Only well-formed requests are sent: libmodbus derives a request's length from its function, not from
     MBAP.
@@ -276,7 +275,6 @@ def test_responses_match_libmodbus_or_a_clause_explains_why() -> None:
     assert compare(libmodbus.server, LIBMODBUS, damages=False)["equal"] > 0.9 * REQUESTS
 
 
-@pytest.mark.long
 def test_responses_match_pymodbus_or_a_clause_explains_why() -> None:
     require("pymodbus")
     bits, registers = [[number % 3 == 0 for number in range(ITEMS)]] * 2, [list(range(ITEMS))] * 2

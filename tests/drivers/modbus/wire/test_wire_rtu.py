@@ -155,7 +155,7 @@ def test_device_identification_ends_after_its_last_object() -> None:
         assert decode_chunks(chunks, FrameKinds.RESPONSES)[0] == [(SLAVE, response)] * 2
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_work_on_noise_is_linear_in_its_length(monkeypatch: pytest.MonkeyPatch) -> None:
     work = [0]
 
@@ -204,7 +204,7 @@ def test_sieve_never_drops_the_start_of_a_valid_frame(body: bytes, before: bytes
         assert offsets == sorted(set(offsets))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("step", [32, 100, 700, 5000])
 def test_sieve_gives_the_same_result_as_checking_every_offset(
     step: int, monkeypatch: pytest.MonkeyPatch
@@ -310,7 +310,7 @@ def fuzz_rtu(data: bytes) -> None:
         assert sum(3 + len(body) for _, body in frames) + counters.noise_bytes == len(data)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_any_bytes() -> None:
     generator = random.Random(20)
     for _ in range(25_000):  # each input runs in both `FrameKinds` modes

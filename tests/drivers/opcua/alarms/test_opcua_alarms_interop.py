@@ -20,7 +20,6 @@ from tests.timeouts import scaled_timeout, within
 pytestmark = pytest.mark.interop
 
 
-@pytest.mark.long
 def test_the_alarm_list_of_node_opcua(tmp_path):
     peer = require("node-opcua")
 

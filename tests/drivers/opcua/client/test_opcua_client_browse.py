@@ -82,7 +82,6 @@ def test_variables_become_tags_with_the_same_values(tmp_path):
     asyncio.run(check())
 
 
-@pytest.mark.long
 def test_node_ids_that_a_configuration_cannot_contain_literally(tmp_path):
     names = ["T", "T ", "T\t", "a${x} 5%20", "T%20"]
 
@@ -104,7 +103,6 @@ def test_node_ids_that_a_configuration_cannot_contain_literally(tmp_path):
     asyncio.run(check())
 
 
-@pytest.mark.long
 def test_large_folder_is_loaded_through_continuation_points(tmp_path, monkeypatch):
     monkeypatch.setattr(folders, "REFERENCES_PER_REQUEST", 10)
     tags = {f"t{number}": {"expr": str(number), "scan": "normal"} for number in range(35)}

@@ -9,7 +9,6 @@ RATIO_MAX = 0.5
 
 
 @pytest.mark.interop
-@pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_received_value_costs_half_of_asyncuas():
     require("asyncua")

@@ -99,7 +99,7 @@ def test_no_value_is_lost_or_duplicated(cut, lag_ms, tick_ms, ahead_ms):
     cut(Random(lag_ms + tick_ms), ("a",), ", sampling: 0s", lag_ms=lag_ms, tick_ms=tick_ms, ahead_ms=ahead_ms)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @ORDERS
 @pytest.mark.parametrize("seed", range(20))
 def test_no_value_is_lost_or_duplicated_in_any_order(cut, lag_ms, tick_ms, ahead_ms, seed):
@@ -116,7 +116,7 @@ def test_history_read_is_retried_if_continuation_points_run_out(cut, monkeypatch
     cut(Random(2), ("a", "b", "c", "d", "e"), ", sampling: 0s", points_max=2)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_temporarily_empty_history_is_read_again(cut):
     cut(Random(3), ("a",), ", sampling: 0s", lag_ms=4000, status_of_nothing=StatusCode.BadNoData)
 

@@ -76,13 +76,13 @@ def kill_repeatedly(folder, monkeypatch, dice, *, names=("a", "b"), kills=5, **c
         assert miscounted == {}
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @seeds(1, of=4)
 def test_each_value_arrives_once_despite_repeated_kills(tmp_path, monkeypatch, seed):
     kill_repeatedly(tmp_path, monkeypatch, Random(seed), page_ms=400)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(60))
 def test_each_value_arrives_once_with_imperfect_server(tmp_path, monkeypatch, seed):
     """The server's history is slow and lags, its timestamps are coarse, and its clock is wrong."""
@@ -136,7 +136,7 @@ def test_interrupted_backfill_resumes_after_restart(play):
     assert sorted(value for value, _ in stored if value < 1000) == [float(number) for number in range(1000)]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_start_without_server_keeps_unread_spans(play):
     async def script(gateway, server):
         server.is_there = False

@@ -32,7 +32,7 @@ links: {mes: {driver: opcua, role: server, listen: 127.0.0.1}%s}
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_asyncua_is_imported_only_for_client_links(tmp_path: Path) -> None:
     pytest.importorskip("asyncua", reason="the client runs on it")
     client = ', press: {driver: opcua, url: "opc.tcp://127.0.0.1"}'

@@ -26,7 +26,6 @@ short: {at: /Press/Start, call: [value], write: {}},
 """
 
 
-@pytest.mark.long
 def test_command_calls_method_and_returns_outputs(tmp_path):
     async def scenario() -> None:
         async with machine() as server, reading(tmp_path, server.url, METHODS) as client:
@@ -70,7 +69,6 @@ def test_command_calls_method_and_returns_outputs(tmp_path):
     asyncio.run(scenario())
 
 
-@pytest.mark.long
 def test_each_event_is_a_value(tmp_path):
     tags = 'alarms: {at: /Server, events: [Severity, Message, "nsu=urn:acme;Batch", SourceName, Nothing]}'
 
@@ -89,7 +87,6 @@ def test_each_event_is_a_value(tmp_path):
     asyncio.run(scenario())
 
 
-@pytest.mark.long
 def test_events_of_an_outage_come_from_the_history_once(tmp_path):
     tags = "alarms: {at: /Server, events: [Message]}"
 

@@ -61,7 +61,6 @@ async def check_types_and_writes(client: ReadingClient) -> None:
     assert rejected.reason == "the value is out of range for the server's type INT16: -32768 to 32767"
 
 
-@pytest.mark.long
 def test_no_value_is_lost_or_duplicated_across_outages(tmp_path):
     """The connection is cut, then packets are dropped without a reset, then the server restarts.
 
@@ -101,7 +100,6 @@ def test_no_value_is_lost_or_duplicated_across_outages(tmp_path):
     asyncio.run(scenario())
 
 
-@pytest.mark.long
 def test_configured_address_is_used_instead_of_endpoint_urls(tmp_path):
     """The endpoints contain the server's own host name, which the client may be unable to resolve."""
     require("asyncua")
@@ -119,7 +117,6 @@ def test_configured_address_is_used_instead_of_endpoint_urls(tmp_path):
     asyncio.run(scenario())
 
 
-@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_values_resume_within_ten_seconds_after_any_outage(tmp_path):
     """Use the default timeouts. The network returns at different stages of a connection attempt."""

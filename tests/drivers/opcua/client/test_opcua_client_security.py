@@ -50,7 +50,6 @@ def test_different_server_certificate_is_rejected_until_trusted(tmp_path):
     asyncio.run(scenario())
 
 
-@pytest.mark.long
 def test_the_password_is_read_again_for_each_connection(tmp_path):
     require("asyncua")
     secret = tmp_path / "password"
@@ -73,7 +72,6 @@ def test_the_password_is_read_again_for_each_connection(tmp_path):
     asyncio.run(scenario())
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("token_s", "lasts_s"),
     [(4.0, 6.0), pytest.param(4.0, 60.0, marks=(pytest.mark.long, pytest.mark.timeout(200)))],

@@ -29,7 +29,6 @@ PUMP = {
 }
 
 
-@pytest.mark.long
 def test_read_value_can_be_modified_and_written_back(tmp_path):
     async def scenario() -> None:
         async with machine() as server, reading(tmp_path, server.url, TAGS) as client:
@@ -77,7 +76,6 @@ REFUSED = [
 ]
 
 
-@pytest.mark.long
 def test_mismatched_value_is_rejected_with_server_type(tmp_path):
     async def scenario() -> None:
         async with machine() as server, reading(tmp_path, server.url, TAGS) as client:

@@ -33,7 +33,6 @@ async def trust_rejected(client: ReadingClient, folder) -> None:
         file.rename(folder / "trusted" / file.name)
 
 
-@pytest.mark.long
 def test_standby_unavailable_for_failover_is_reported_in_advance(tmp_path, monkeypatch, caplog):
     require("asyncua")
     monkeypatch.setattr("drivers.opcua.client.standby.FIRST_RETRY_S", 0.05)
@@ -133,7 +132,6 @@ async def old_server(folder, policy: str, bits: int):
         yield f"opc.tcp://127.0.0.1:{server.bserver.port}"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("policy", "bits"), [("Basic256", 2048), ("Basic128Rsa15", 1024)])
 def test_a_deprecated_policy_is_used_only_if_it_is_named(tmp_path, policy, bits):
     require("asyncua")
@@ -149,9 +147,7 @@ def test_a_deprecated_policy_is_used_only_if_it_is_named(tmp_path, policy, bits)
     asyncio.run(scenario())
 
 
-@pytest.mark.parametrize(
-    "keeps_session", [True, pytest.param(False, marks=pytest.mark.long)], ids=["same session", "transfer"]
-)
+@pytest.mark.parametrize("keeps_session", [True, False], ids=["same session", "transfer"])
 def test_no_value_is_lost_in_a_short_outage_of_a_server_without_history(tmp_path, keeps_session):
     """An anonymous client needs a certificate to transfer subscriptions (Part 4, 5.13.7.1)."""
     require("asyncua")

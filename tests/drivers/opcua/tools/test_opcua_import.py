@@ -50,7 +50,6 @@ def test_types_ranges_and_units_are_imported(tmp_path, monkeypatch):
     assert validate_files(render_files(draft, driver="opcua")) == []
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_server_limited_to_three_nodes_per_request_is_browsed(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -138,7 +137,6 @@ def test_paths_with_wildcards(glob, fitting, others):
     assert not PathGlob("/a/b").may_match_below(["b"])
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_a_variable_of_unknown_type_gets_the_default_type_and_is_reported(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -154,7 +152,6 @@ def test_a_variable_of_unknown_type_gets_the_default_type_and_is_reported(tmp_pa
     assert (tags["Unset"].guessed, draft.guesses) == (("type",), {"type": 1})
 
 
-@pytest.mark.long
 @pytest.mark.interop
 def test_an_abstract_type_is_not_taken_from_the_current_value_silently(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -68,7 +68,7 @@ def test_disconnected_clients_are_cleaned_up(plant):
     assert not len(plant.server.sessions)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.timeout(600)
 def test_ten_thousand_disconnected_clients_leak_no_memory(plant):
     def vanish(count):

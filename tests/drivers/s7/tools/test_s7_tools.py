@@ -175,7 +175,6 @@ def test_nodes7_reads_and_writes_the_simulator():
 
 
 @pytest.mark.interop
-@pytest.mark.long
 @pytest.mark.parametrize("pdu_bytes", PDU_SIZES)
 @pytest.mark.parametrize("name", layouts())
 def test_no_more_requests_than_nodes7(tmp_path, name, pdu_bytes):

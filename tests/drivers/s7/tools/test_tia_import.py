@@ -209,7 +209,7 @@ def test_nesting_is_limited():
             imported(text)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("drivers.s7.tools.importing.tag_table.TAGS_MAX")
 def test_the_number_of_tags_is_limited():
     with pytest.raises(ConfigError, match="more than 100000 variables"):

@@ -21,7 +21,7 @@ def test_three_exports_of_one_tag_table_agree():
     assert imported((ROBOT / "PLCTags.sdf").read_bytes(), encoding="cp1251") == (workbook, [])
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_offsets_equal_those_that_tia_portal_gave_to_the_hmi():
     [(_, rows)] = read_sheets(
         (ROBOT / "HMITags34.xlsx").read_bytes(), "hmi", "Hmi Tags", rows_max=9999
@@ -35,7 +35,7 @@ def test_offsets_equal_those_that_tia_portal_gave_to_the_hmi():
         assert "%" + tags[member.replace("_1.ACT", ".ACT")]["at"] == address
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_offsets_equal_those_in_the_listings_of_another_library():
     listings = list(EXPORTS.glob("dotnetprojects*/DB*.awl"))
     assert listings

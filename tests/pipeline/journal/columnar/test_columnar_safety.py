@@ -181,7 +181,7 @@ def test_damage_from_before_compaction_stays_a_gap(share):
     assert [exactly(site.rows(**query)) for query in queries] == before
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_any_flipped_bit_in_a_columnar_segment_is_harmless_or_a_reported_gap():
     original = recorded()
     original.compact()

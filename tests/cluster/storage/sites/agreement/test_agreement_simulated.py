@@ -20,7 +20,7 @@ SEEDS = 3
 SEEDS_OF_MUTANTS = 40
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_all_or_none_holds_under_faults() -> None:
     assert sum(map(simulate, range(SEEDS))) > 50 * SEEDS
 
@@ -31,7 +31,7 @@ def test_all_or_none_holds_over_many_seeds() -> None:
         simulate(seed)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_steps_are_undone_at_all_sites_under_faults() -> None:
     assert sum(map(simulate_steps, range(SEEDS))) > 50
 
@@ -58,7 +58,7 @@ def forgets_to_undo(patch) -> None:
     patch.setattr(Participant, "_undo_operations", lambda *_: iter(()))
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "mutant",
     [overwrites_an_open_step, forgets_to_undo],
@@ -141,7 +141,7 @@ def commits_undecided_writes_of_a_previous_agent(patch) -> None:
     patch.setattr(Coordinator, "_abort", finish)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "mutant",
     [

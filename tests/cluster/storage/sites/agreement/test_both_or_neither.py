@@ -89,7 +89,7 @@ def test_nothing_is_written_while_a_site_is_unreachable() -> None:
     run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_promise_is_kept_until_the_coordinator_returns() -> None:
     async def main() -> None:
         async with running_plant() as plant:

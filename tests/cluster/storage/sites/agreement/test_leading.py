@@ -164,7 +164,7 @@ def test_operator_takes_over_and_gives_back_leadership() -> None:
     run(main())
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_two_sites_never_lead_at_once_under_faults() -> None:
     results = [leading.simulate(seed) for seed in range(3)]
     assert sum(writes for writes, _ in results) > 50
@@ -201,7 +201,7 @@ def confirms_unreplicated_writes(patch) -> None:
     patch.setattr(ChangeStream, "holds", lambda *_: True)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "mutant",
     [

@@ -135,7 +135,6 @@ def test_commands_are_blocked_until_the_agent_reports_the_leading_site(tmp_path:
 
 
 @pytest.mark.kills
-@pytest.mark.long
 def test_write_without_an_agent_fails_with_an_explanation(tmp_path: Path) -> None:
     sites = RealSites(tmp_path, rules=[{"match": "a/*", "at": BOTH, "all_or_none": True}])
     north, south = sites["north"], sites["south"]

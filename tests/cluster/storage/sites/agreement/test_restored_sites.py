@@ -178,6 +178,6 @@ def test_only_the_latest_ranges_of_committed_writes_are_kept() -> None:
     assert [number for number in range(9) if number in committed] == [5, 7]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_forwarded_file_keeps_its_content_if_leader_is_restored_mid_call() -> None:
     assert try_seed(2030) is None

@@ -56,7 +56,7 @@ def test_no_acknowledged_write_is_lost_over_many_seeds() -> None:
         simulate(seed)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 def test_early_confirmation_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(WaitingWrites, "concerns", lambda *_: False)
     with pytest.raises(AssertionError, match="was acknowledged, south has"):

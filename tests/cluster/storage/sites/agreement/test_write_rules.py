@@ -142,7 +142,6 @@ def test_all_or_none_write_with_a_lease_is_invalid() -> None:
 
 
 @pytest.mark.kills
-@pytest.mark.long
 def test_a_member_applies_the_rules_to_commands_and_direct_clients(tmp_path: Path) -> None:
     rules = [{"match": "a/*", "at": ["north"], "keep": "1d"}, {"match": "b/*", "at": ["south"]}]
     north = RealSites(tmp_path, rules=rules)["north"]

@@ -1,0 +1,38 @@
+"""A test may use only loopback addresses, and only what its tier installs."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+
+from tests.harness.connections import ConnectionGuard
+from tests.peers import require
+
+
+def test_guard_accepts_only_loopback():
+    guard = ConnectionGuard()
+    for host in ("127.0.0.1", b"127.8.0.1", "::1", "::ffff:127.0.0.1", "0.0.0.0", "localhost", "", None):
+        guard.check(host, 9)
+    outside = "192.0.2.1", "::ffff:192.0.2.1", "2001:db8::1", "<broadcast>", "plc.example"
+    for host in outside:
+        with pytest.raises(OSError, match="only to loopback"):
+            guard.check(host, 9)
+    assert len(guard.refused) == len(outside)
+
+
+def test_basic_test_may_use_only_peers_from_pypi():
+    assert require("pymodbus") == "pymodbus"
+    with pytest.raises(pytest.fail.Exception, match=r"peer mosquitto.*mark the test `interop`"):
+        require("mosquitto")
+    with pytest.raises(pytest.fail.Exception, match=r"program node.*mark the test `interop`"):
+        subprocess.run(["node", "--version"], check=False)
+
+
+@pytest.mark.integration
+def test_integration_test_may_not_use_a_toolchain():
+    for peer in ("kafka", "nats-server", "qemu-system-arm"):
+        with pytest.raises(pytest.fail.Exception, match="mark the test `long`"):
+            require(peer)
+    with pytest.raises(pytest.fail.Exception, match=r"program go.*mark the test `long`"):
+        subprocess.run(["go", "version"], check=False)
