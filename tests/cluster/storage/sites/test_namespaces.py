@@ -152,6 +152,7 @@ def networks() -> Iterator[tuple[Network, Background]]:
         yield namespaces, switch
 
 
+@pytest.mark.long  # the linearizability checker needs Go
 def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: Path) -> None:
     namespaces, switch = networks
     porcupine, lines = Porcupine(tmp_path), dict[WanLink, set[str]]()
