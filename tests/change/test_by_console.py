@@ -23,6 +23,7 @@ from tests.console.api_client import PASSWORD, ApiClient
 from tests.console.console_process import USERS, Console, config
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
+from tests.seeds import sample
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import Plant
 from tests.system.process import Gateway
@@ -56,7 +57,7 @@ def outcome(api: ApiClient) -> str:
     return str((api("GET", "config").json["reverted"] or {}).get("why", ""))
 
 
-@pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.name)
+@pytest.mark.parametrize("change", sample(CHANGES, every=2), ids=lambda change: change.name)
 def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
     change: Change,
     plant: Plant,  # noqa: F811

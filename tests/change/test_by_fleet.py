@@ -17,6 +17,7 @@ from gateway.fleet.rollout import Policy
 from tests.change.table import CHANGES, Change, Site
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
+from tests.seeds import sample
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import Plant
 
@@ -38,7 +39,7 @@ def speed_up_probation(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(steps, "ChangeEvaluation", HurriedTrial)
 
 
-@pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.name)
+@pytest.mark.parametrize("change", sample(CHANGES, every=2, first=1), ids=lambda change: change.name)
 def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
     change: Change,
     plant: Plant,  # noqa: F811

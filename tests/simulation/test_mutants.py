@@ -9,6 +9,7 @@ import pytest
 
 from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.cluster.consensus.stage import run
+from tests.seeds import sample
 from tests.simulation.campaign import run_seed
 from tests.simulation.mutants import MUTANTS, Mutant
 from tests.simulation.schedules import SCHEDULES
@@ -46,7 +47,7 @@ def test_unmutated_members_pass_all_schedules(schedule: Callable[[], None]) -> N
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.patch.__name__)
+@pytest.mark.parametrize("mutant", sample(MUTANTS, every=11), ids=lambda mutant: mutant.patch.__name__)
 def test_a_wrong_decision_is_noticed(
     mutant: Mutant, monkeypatch: pytest.MonkeyPatch, caught: list[str]
 ) -> None:

@@ -25,6 +25,7 @@ from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.cluster.consensus.liar_schedule import LiarSchedule
 from tests.cluster.consensus.random_schedule import RandomSchedule
 from tests.cluster.consensus.steps import REMEMBERED, SEEDS, STEPS
+from tests.seeds import sample
 
 Patch = pytest.MonkeyPatch
 
@@ -107,14 +108,17 @@ def run_seeds(algorithm: str) -> None:
 @pytest.mark.integration
 @pytest.mark.parametrize(
     "wrong",
-    [
-        keeps_its_vote_in_memory,
-        leaves_its_promise_in_the_oldest_segment,
-        takes_proposals_of_an_older_epoch,
-        reexecutes_old_requests,
-        believes_a_proof_whose_parts_differ,
-        resends_before_durable,
-    ],
+    sample(
+        [
+            keeps_its_vote_in_memory,
+            leaves_its_promise_in_the_oldest_segment,
+            takes_proposals_of_an_older_epoch,
+            reexecutes_old_requests,
+            believes_a_proof_whose_parts_differ,
+            resends_before_durable,
+        ],
+        every=6,
+    ),
     ids=lambda wrong: wrong.__name__,
 )
 def test_mutant_is_detected(wrong: Callable[[Patch], str], monkeypatch: Patch) -> None:

@@ -23,6 +23,7 @@ from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.signals_rig import Rig
+from tests.seeds import sample
 
 CORPUS = Path(__file__).parents[4] / "shared" / "corpora" / "can" / "dbc"
 J1939 = 'BA_DEF_ "ProtocolType" STRING;\nBA_ "ProtocolType" "J1939";\n'
@@ -211,7 +212,9 @@ def test_write_only_object_is_reported_as_skipped() -> None:
 
 @pytest.mark.integration
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("file", sorted(CORPUS.glob("*/*.[dD][bB][cC]")), ids=lambda file: file.name)
+@pytest.mark.parametrize(
+    "file", sample(sorted(CORPUS.glob("*/*.[dD][bB][cC]")), every=7), ids=lambda file: file.name
+)
 def test_imported_maps_give_the_values_of_cantools(tmp_path: Path, file: Path) -> None:
     cantools = pytest.importorskip("cantools")
     logging.getLogger("cantools").setLevel(logging.ERROR)

@@ -89,8 +89,8 @@ def test_no_value_of_a_sample_is_dropped(name: str) -> None:
     check(name, lambda number: number % SAMPLE_EVERY == 0, SAMPLE_BYTES_MAX)
 
 
+@pytest.mark.long
 @needs_corpora
-@pytest.mark.integration
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("shard", range(SHARDS))
 @pytest.mark.parametrize("name", NAMES)

@@ -11,6 +11,7 @@ from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.changes.sender import SiteSender
 from gateway.cluster.storage.sites.changes.table import ChangeTable
 from tests.cluster.storage.sites.changes_simulation import try_seed
+from tests.seeds import sample
 
 SEEDS = 5
 SEEDS_OF_MUTANTS = 200
@@ -104,7 +105,7 @@ MUTANTS = (
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.__name__)
+@pytest.mark.parametrize("mutant", sample(MUTANTS, every=8), ids=lambda mutant: mutant.__name__)
 def test_mutant_is_detected(mutant, monkeypatch) -> None:
     mutant(monkeypatch)
     assert any(try_seed(seed) for seed in range(SEEDS_OF_MUTANTS))

@@ -11,6 +11,7 @@ from drivers.can.database.load import load_databases
 from drivers.can.signals.decoding import NOT_SELECTED, compile_decoder
 from drivers.can.signals.encoding import compose
 from gateway.core.quality import BAD
+from tests.seeds import sample
 
 SHARED = Path(__file__).parents[5] / "shared" / "can" / "dbc"
 FILES = sorted(path for path in SHARED.glob("*/*.*") if path.suffix in {".dbc", ".kcd", ".sym", ".arxml"})
@@ -60,7 +61,7 @@ def is_same(actual, expected):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("file", FILES, ids=lambda path: path.name)
+@pytest.mark.parametrize("file", sample(FILES, every=8), ids=lambda path: path.name)
 def test_values_and_frames_match_cantools(file):
     peers = cantools_messages(file)
     messages = load_databases([file]).messages

@@ -22,6 +22,7 @@ from gateway.core.batch import Cause
 from tests.aio.memory import until
 from tests.drivers.opcua.reading_client import ReadingClient
 from tests.drivers.opcua.scripted_server import play, tags
+from tests.seeds import seeds
 
 
 @pytest.fixture
@@ -101,7 +102,7 @@ def test_no_value_is_lost_or_duplicated(cut, lag_ms, tick_ms, ahead_ms):
 
 @pytest.mark.integration
 @ORDERS
-@pytest.mark.parametrize("seed", range(20))
+@seeds(1, of=20)
 def test_no_value_is_lost_or_duplicated_in_any_order(cut, lag_ms, tick_ms, ahead_ms, seed):
     cut(Random(seed), ("a",), ", sampling: 0s", lag_ms=lag_ms, tick_ms=tick_ms, ahead_ms=ahead_ms)
 

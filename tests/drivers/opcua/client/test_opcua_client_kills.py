@@ -83,7 +83,7 @@ def test_each_value_arrives_once_despite_repeated_kills(tmp_path, monkeypatch, s
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("seed", range(60))
+@seeds(2, of=60)
 def test_each_value_arrives_once_with_imperfect_server(tmp_path, monkeypatch, seed):
     """The server's history is slow and lags, its timestamps are coarse, and its clock is wrong."""
     dice = Random(seed)

@@ -15,6 +15,7 @@ from gateway.cluster.storage.sites.agreement.records import BEGUN
 from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteUnreachableError
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.sites.agreement.all_or_none_simulation import simulate, simulate_steps
+from tests.seeds import sample
 
 SEEDS = 3
 SEEDS_OF_MUTANTS = 40
@@ -61,7 +62,7 @@ def forgets_to_undo(patch) -> None:
 @pytest.mark.integration
 @pytest.mark.parametrize(
     "mutant",
-    [overwrites_an_open_step, forgets_to_undo],
+    sample([overwrites_an_open_step, forgets_to_undo], every=2),
     ids=lambda mutant: mutant.__name__,
 )
 def test_stepwise_mutant_is_detected(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -144,14 +145,17 @@ def commits_undecided_writes_of_a_previous_agent(patch) -> None:
 @pytest.mark.integration
 @pytest.mark.parametrize(
     "mutant",
-    [
-        writes_without_all_promises,
-        notifies_before_deciding,
-        forgets_a_decision_before_all_have_it,
-        frees_its_keys_after_a_while,
-        promises_without_a_lock,
-        commits_undecided_writes_of_a_previous_agent,
-    ],
+    sample(
+        [
+            writes_without_all_promises,
+            notifies_before_deciding,
+            forgets_a_decision_before_all_have_it,
+            frees_its_keys_after_a_while,
+            promises_without_a_lock,
+            commits_undecided_writes_of_a_previous_agent,
+        ],
+        every=6,
+    ),
     ids=lambda mutant: mutant.__name__,
 )
 def test_commit_protocol_mutant_is_detected(mutant, monkeypatch: pytest.MonkeyPatch) -> None:

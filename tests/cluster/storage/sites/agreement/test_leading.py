@@ -19,6 +19,7 @@ from tests.cluster.storage.sites.agreement import leading
 from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.agreement.agreement_rig import GatewayMember
 from tests.cluster.storage.sites.plant import Plant, user_keys
+from tests.seeds import sample
 from tests.virtual_time import run
 
 BY_HAND = SiteRule(match="recipes/*", at=["north", "south"], lead="north")
@@ -204,12 +205,15 @@ def confirms_unreplicated_writes(patch) -> None:
 @pytest.mark.integration
 @pytest.mark.parametrize(
     "mutant",
-    [
-        grants_a_lease_before_the_previous_one_expires,
-        starts_the_lease_at_the_response,
-        forgets_that_a_lease_ends,
-        confirms_unreplicated_writes,
-    ],
+    sample(
+        [
+            grants_a_lease_before_the_previous_one_expires,
+            starts_the_lease_at_the_response,
+            forgets_that_a_lease_ends,
+            confirms_unreplicated_writes,
+        ],
+        every=4,
+    ),
     ids=lambda mutant: mutant.__name__,
 )
 def test_mutant_is_detected(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
