@@ -34,7 +34,7 @@ def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     site.gateway.kill()
 
 
-@pytest.mark.parametrize("phase", ["coverage", "fuzzing"])
+@pytest.mark.parametrize("phase", [pytest.param("coverage", marks=pytest.mark.long), "fuzzing"])
 def test_responses_match_description_for_any_request(console: Console, tmp_path: Path, phase: str) -> None:
     """The coverage phase sends about 2,300 boundary requests, and the fuzzing phase sends random ones."""
     require("schemathesis")

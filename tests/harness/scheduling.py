@@ -1,12 +1,27 @@
-"""Distributes tests to pytest-xdist's workers: whole files, and no test twice."""
+"""Distributes tests to pytest-xdist's workers: whole files, the slowest first, and no test twice."""
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
+
+
+def slow_files() -> list[str]:
+    """Return the test files that take longest, the slowest first."""
+    lines = Path(__file__).with_name("slow_files.txt").read_text().splitlines()
+    return [line for line in lines if not line.startswith("#")]
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Move the slow files to the front. The others keep their order, to share their packages' fixtures."""
+    if hasattr(config, "workerinput"):
+        ranks = {name: rank for rank, name in enumerate(slow_files())}
+        items.sort(key=lambda item: ranks.get(item.nodeid.partition("::")[0], len(ranks)))
 
 
 class FilesWithoutRetry(LoadFileScheduling):

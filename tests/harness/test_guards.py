@@ -7,7 +7,9 @@ import subprocess
 import pytest
 
 from tests.harness.connections import ConnectionGuard
+from tests.harness.scheduling import slow_files
 from tests.peers import require
+from tests.source_files import ROOT
 
 
 def test_guard_accepts_only_loopback():
@@ -19,6 +21,10 @@ def test_guard_accepts_only_loopback():
         with pytest.raises(OSError, match="only to loopback"):
             guard.check(host, 9)
     assert len(guard.refused) == len(outside)
+
+
+def test_slow_files_exist():
+    assert [name for name in slow_files() if not (ROOT / name).is_file()] == []
 
 
 def test_basic_test_may_use_only_peers_from_pypi():

@@ -110,7 +110,7 @@ def test_edits_keep_all_other_lines(main, newline):
     check_edits(site, chance.sample(site.nodes, min(6, len(site.nodes))), chance)
 
 
-@pytest.mark.integration
+@pytest.mark.long
 @each_site
 def test_every_value_can_be_edited(main):
     site = Site(main)
