@@ -265,7 +265,7 @@ class GatewayGroup(click.Group):
                 sections[heading].append((name, summary))
         sections[_NOT_AVAILABLE] = sorted(errors)
         width = max(len(name) for rows in sections.values() for name, _ in rows)
-        for heading, rows in sections.items():
+        for title, rows in sections.items():
             if rows:
-                with formatter.section(heading.capitalize()):
+                with formatter.section(title.capitalize()):
                     formatter.write_dl([(name.ljust(width), summary) for name, summary in rows])

@@ -22,11 +22,12 @@ def groups(command: click.Command, path: tuple[str, ...] = ()) -> Iterator[tuple
 def test_command_summaries_are_not_truncated_at_80_columns(path: tuple[str, ...]) -> None:
     result = CliRunner().invoke(cli, [*path, "--help"], terminal_width=80)
     assert result.exit_code == 0
-    sections = result.output.partition("Options:\n")[2].split("\n\n")[1:]  # each begins with its heading
+    output = result.output.partition("Manual: ")[0]  # a path is not wrapped
+    sections = output.partition("Options:\n")[2].split("\n\n")[1:]  # each begins with its heading
     listed = [line for section in sections for line in section.splitlines()[1:]]
     assert listed
     assert [line for line in listed if not line.endswith(".") or line.endswith("...")] == []
-    assert max(map(len, result.output.splitlines())) <= 80
+    assert max(map(len, output.splitlines())) <= 80
 
 
 @pytest.mark.parametrize("words", [("check",), ("simulate", "modbus", "--map"), ("test-maps",)])
