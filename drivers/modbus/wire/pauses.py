@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-_GLITCH_BYTES: Final = 2  # noise before and after a frame, caused by switching an RS-485 transmitter
+GLITCH_BYTES: Final = 2  # noise before and after a frame, caused by switching an RS-485 transmitter
 
 
 class PausedData(NamedTuple):
@@ -34,7 +34,7 @@ class PausedData(NamedTuple):
 
     def _restarted(self, restarts: Iterable[int]) -> list[range]:
         """Return the frames that fill the data between an earlier pause and this one, if there are any."""
-        starts = {pause + offset for pause in restarts for offset in range(_GLITCH_BYTES + 1)}
+        starts = {pause + offset for pause in restarts for offset in range(GLITCH_BYTES + 1)}
         for start in sorted(starts):
             if start < self.size and self.frame_size(start):
                 frames, _ = self._frames(start, self.is_certain)
@@ -55,4 +55,4 @@ class PausedData(NamedTuple):
         return frames, position
 
     def _end_at_pause(self, frames: list[range]) -> bool:
-        return bool(frames) and frames[-1].stop >= self.size - _GLITCH_BYTES
+        return bool(frames) and frames[-1].stop >= self.size - GLITCH_BYTES

@@ -17,7 +17,7 @@ from typing import Final
 
 from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.crc import crc16, with_crc
-from drivers.modbus.wire.pauses import PausedData
+from drivers.modbus.wire.pauses import GLITCH_BYTES, PausedData
 from drivers.modbus.wire.pdu import PDU_SIZE_MAX, FunctionCode
 from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNKNOWN_SIZE, request_size, response_size
 from drivers.modbus.wire.sieve import Sifted, sift
@@ -205,7 +205,9 @@ class Framer:
         self._failed = 0
         if position and not self._match(self._rest, position):
             return _NONE
-        return self._size_at(self._rest, position, len(self._rest), is_silent=True)
+        # A request of unknown length has only its checksum to identify it, so it must also start at a pause.
+        is_delimited = not self._is_server or position <= GLITCH_BYTES or position in self._pauses
+        return max(_NONE, self._size_at(self._rest, position, len(self._rest), is_silent=is_delimited))
 
     def _is_unfinished(self, position: int) -> bool:
         available = len(self._rest) - position

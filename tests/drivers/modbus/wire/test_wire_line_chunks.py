@@ -169,3 +169,11 @@ def test_request_inside_the_data_of_a_write_is_not_executed(unit: int, length: i
         slaves.wait(10_000 * MS)
         assert slaves.model.words[18][:2] == b"\0\0", offset
         assert slaves.session.deadline_ns() is None
+
+
+def test_checksum_that_matches_by_chance_at_a_pause_is_no_request() -> None:
+    words = b"\x77" * 20 + rtu.encode(OURS, b"\x64" + b"\x77" * 5) + b"\x77" * 31
+    slaves = Slaves(timing=SLOW)
+    deliver(slaves, rtu.encode(OTHER, long_response(words)), 32)
+    slaves.wait(10_000 * MS)
+    assert slaves.responses() == []
