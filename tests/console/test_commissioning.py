@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import json
 import re
-import struct
 
 import pytest
 
 from tests.console.api_client import PASSWORD
+from tests.console.first_device import broker, meter
 from tests.console.first_run import ADDRESS, first_run
 from tests.console.form_rig import apply_draft, fill, run_test, save
-from tests.drivers.modbus.pymodbus_server import pymodbus_server
 from tests.features.alarms.notifications.mail_rig import ANNA, serving
-from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
 
+__all__ = ["broker", "meter"]
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 # A screen is a page or a dialog in which the user enters or decides something. Following a link or opening a
 # dialog leads to the next screen, and is not one itself.
@@ -38,21 +37,6 @@ for (const type of ["input", "click"]) addEventListener(type, ({ target }) => {
 def site(tmp_path):
     with first_run(tmp_path) as run:
         yield run
-
-
-@pytest.fixture
-def meter():
-    """The port of a pymodbus server with 230.5 as a float in its first two holding registers."""
-    require("pymodbus")
-    words = [*struct.unpack(">HH", struct.pack(">f", 230.5)), *[0] * 30]
-    with pymodbus_server(unit=1, bits=[[False] * 16] * 2, words=[words, [0]]) as port:
-        yield port
-
-
-@pytest.fixture
-def broker(tmp_path):
-    with mosquitto(tmp_path) as running:
-        yield running
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from contextlib import closing
 import pytest
 
 from tests.console.api_client import PASSWORD
+from tests.console.first_device import broker, meter
 from tests.console.first_run import ADDRESS
-from tests.console.test_commissioning import broker, meter
 from tests.peers import free_port
 from tests.system.listeners import PahoListener
 from tests.system.waiting import ROOT, until
