@@ -474,6 +474,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.integration
 def test_same_named_pseudo_terminal_in_a_container_is_not_the_holder() -> None:
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode:
         pytest.skip("no mount namespace here: it takes root")

@@ -23,6 +23,7 @@ documents: {routes: [{to: lab, edit: [{lookup: {PID-3.1: numbers.csv}}]}]}
 """
 
 
+@pytest.mark.integration
 def test_bundle_has_diagnostics_and_no_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cli.support.COMMAND_TIMEOUT_S", scaled_timeout(10))
     (tmp_path / "gateway.yaml").write_text(SITE)

@@ -60,6 +60,7 @@ print("kept", blocked)
 """
 
 
+@pytest.mark.integration
 def test_a_small_file_system_that_fills_up_loses_nothing(tmp_path: Path) -> None:
     unshare = shutil.which("unshare")
     if unshare is None:

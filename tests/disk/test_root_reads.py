@@ -23,7 +23,10 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.stick.mounting import mount_stick
 from tests.disk.user_links import USER, link
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user"),
+]
 
 MARKER = "only-root-knows-this"
 MAIN = "gateway: {name: site}\n"

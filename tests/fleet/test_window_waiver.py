@@ -20,6 +20,7 @@ def locations(tmp_path: Path) -> Locations:
     return locations
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can change an owner")
 def test_a_waiver_of_another_user_does_not_count(locations: Locations) -> None:
     window_waiver.grant(locations, 3, 0)

@@ -35,7 +35,7 @@ def test_basic_test_may_use_only_peers_from_pypi():
         subprocess.run(["node", "--version"], check=False)
 
 
-@pytest.mark.integration
+@pytest.mark.interop
 def test_integration_test_may_not_use_a_toolchain():
     for peer in ("kafka", "nats-server", "qemu-system-arm"):
         with pytest.raises(pytest.fail.Exception, match="mark the test `long`"):

@@ -186,6 +186,7 @@ def test_folder_without_write_permission_is_reported(tmp_path: Path) -> None:
         Path(folder).chmod(0o755)
 
 
+@pytest.mark.integration
 def test_read_only_mount_is_reported(tmp_path: Path) -> None:
     """`ProtectSystem=strict` creates such a mount."""
     config_dir = tmp_path / "etc"

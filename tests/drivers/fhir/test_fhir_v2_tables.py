@@ -71,9 +71,10 @@ CODES = {
     "specimen-status": "YesNoIndicator[AvailabilityStatus]",
 }  # fmt: skip
 
-pytestmark = pytest.mark.skipif(
-    not PUBLISHED.is_dir(), reason="HL7's published maps are not beside the checkout"
-)
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(not PUBLISHED.is_dir(), reason="HL7's published maps are not beside the checkout"),
+]
 
 
 @cache

@@ -35,6 +35,7 @@ def test_another_parser_reads_the_text_that_was_set(text, numbers):
     assert parse(result).extract_field("ZA1", 1, *numbers) == text
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not FOLDER.is_dir(), reason="../shared/medical/hl7 is missing")
 @pytest.mark.parametrize("stride", [25, pytest.param(1, marks=pytest.mark.long)])
 def test_an_edit_of_a_real_message_changes_only_what_it_names(stride):

@@ -214,6 +214,7 @@ FAULTY = {  # each was inspected: the error is in the message
 }
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not SHARED.is_dir(), reason="the messages of vendors are not there")
 def test_vendor_messages_are_valid() -> None:
     files = [SHARED / line.split("\t")[0] for line in (SHARED / "index.tsv").read_text().splitlines()[1:]]

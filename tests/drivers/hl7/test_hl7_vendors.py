@@ -19,7 +19,10 @@ from drivers.hl7.wire.message import parse, prepare_for_sending
 from gateway.core.document import ABSENT
 from tests.drivers.hl7.input_rig import FOLDER, read_index
 
-pytestmark = pytest.mark.skipif(not FOLDER.is_dir(), reason="../shared/medical/hl7 is missing")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(not FOLDER.is_dir(), reason="../shared/medical/hl7 is missing"),
+]
 
 
 @pytest.mark.parametrize("row", read_index(), ids=lambda row: row["file"])

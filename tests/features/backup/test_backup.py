@@ -165,6 +165,7 @@ def test_invalid_configuration_is_still_saved(box: Box, tmp_path: Path) -> None:
     assert "secrets/password" in box.save(tmp_path / "gw").head.secrets
 
 
+@pytest.mark.integration
 def test_backup_is_readable_by_tar_and_zstd(file: Path, tmp_path: Path) -> None:
     with file.open("rb") as raw:
         data = zstandard.ZstdDecompressor().stream_reader(raw, read_across_frames=True).read()

@@ -291,6 +291,7 @@ def installed() -> Iterator[tuple[Machine, Machine]]:
         yield machines
 
 
+@pytest.mark.integration
 @needs_root
 @pytest.mark.parametrize("has_owners", [True, False], ids=["this release", "earlier releases"])
 def test_owners_and_modes_are_restored(
@@ -323,6 +324,7 @@ def test_start_check_runs_as_the_service_user(installed: tuple[Machine, Machine]
         spare.restore(old.save(with_secrets=True), check=Check.REPAIRABLE)
 
 
+@pytest.mark.integration
 @needs_root
 def test_service_user_cannot_make_the_check_run_as_root(
     installed: tuple[Machine, Machine], monkeypatch: pytest.MonkeyPatch

@@ -19,7 +19,10 @@ from gateway.fleet.locations import Locations
 from tests.disk.user_links import USER, link
 from tests.features.backup.backup_rig import Machine
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the rules apply only to root")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(os.geteuid() != 0, reason="the rules apply only to root"),
+]
 
 
 @pytest.fixture

@@ -23,6 +23,7 @@ CONTROL = (
 needs_dpkg = pytest.mark.skipif(shutil.which("dpkg-deb") is None, reason="dpkg-deb is missing")
 
 
+@pytest.mark.integration
 @needs_dpkg
 def test_a_package_gives_the_tree_that_it_installs(tmp_path: Path) -> None:
     stage = tmp_path / "stage"
@@ -37,6 +38,7 @@ def test_a_package_gives_the_tree_that_it_installs(tmp_path: Path) -> None:
     assert scan_tree(folder) == scan_tree(modules)
 
 
+@pytest.mark.integration
 @needs_dpkg
 def test_invalid_release_is_rejected_with_a_reason(tmp_path: Path) -> None:
     (tmp_path / "x.deb").write_text("no package")

@@ -186,6 +186,7 @@ def test_pairing_and_renewal_go_through_the_gateways_proxy(server: RunningServer
     assert requests == [(server.address, "Basic YTpi")] * 2
 
 
+@pytest.mark.integration
 @ROOT_ONLY
 def test_root_does_not_follow_symlinks_created_by_the_gateway_user(repository: SignedRepository) -> None:
     with tempfile.TemporaryDirectory() as name:

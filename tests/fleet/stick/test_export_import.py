@@ -297,6 +297,7 @@ def test_export_removes_nothing_from_a_folder_that_it_did_not_create(repository,
     assert files_in(copy) == before
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root acts as another user")
 def test_a_folder_that_only_root_reads_is_copied_for_the_agents_user(loaded):
     loaded.chmod(0o700)

@@ -167,6 +167,7 @@ def test_nothing_is_added_if_it_cannot_be_published_or_copied(site, more, words)
     assert words in site.run_failing(f"{DEPLOY} 1 {more}")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("host", ["", pytest.param("keeper:", marks=pytest.mark.interop)])
 def test_copy_mirrors_the_repository_and_is_never_downgraded(site, monkeypatch, host):
     if host and not shutil.which("rsync"):

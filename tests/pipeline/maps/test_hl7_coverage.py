@@ -123,6 +123,7 @@ def test_results_are_carried_and_not_merely_listed(name: str) -> None:
     assert [finding.value.place for finding in clinical if finding.outcome is not Outcome.CARRIED] == []
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("name", "event"), [("oru-to-fhir", "ORU^R01"), ("orm-to-fhir", "ORM^O01")])
 def test_notes_and_details_of_an_order_are_carried(name: str, event: str) -> None:
     segments = [

@@ -45,6 +45,7 @@ print("done")
 """
 
 
+@pytest.mark.integration
 def test_multicast_bus_exchanges_frames_without_own_echoes() -> None:
     alone = ["unshare", "--map-root-user", "--net", "sh", "-c"]
     if subprocess.run([*alone, f"{NAMESPACE} true"], capture_output=True, check=False).returncode:

@@ -60,6 +60,7 @@ def test_candump_times_do_not_depend_on_time_zone(tmp_path):
     assert not notes.uses_zone
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not LOGS.is_dir(), reason="the shared recordings are not here")
 @pytest.mark.parametrize("ending", ["asc", "blf"])
 def test_recording_has_same_frames_in_each_format(ending):

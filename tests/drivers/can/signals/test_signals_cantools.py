@@ -17,7 +17,10 @@ SHARED = Path(__file__).parents[5] / "shared" / "can" / "dbc"
 FILES = sorted(path for path in SHARED.glob("*/*.*") if path.suffix in {".dbc", ".kcd", ".sym", ".arxml"})
 PAYLOADS = 20
 
-pytestmark = pytest.mark.skipif(not FILES, reason="the shared databases are not there")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(not FILES, reason="the shared databases are not there"),
+]
 
 
 def cantools_messages(file):
@@ -60,7 +63,6 @@ def is_same(actual, expected):
     return math.isclose(actual, expected, rel_tol=1e-12, abs_tol=1e-9)
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize("file", sample(FILES, every=8), ids=lambda path: path.name)
 def test_values_and_frames_match_cantools(file):
     peers = cantools_messages(file)

@@ -132,6 +132,7 @@ def test_long_j1939_messages_are_reassembled():
     assert [*vehicle.values(vehicle.data)] == [("text", vin.decode())]
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not LOGS.is_dir(), reason="the shared recordings are not here")
 def test_tractor_recording_is_summarised():
     frames = [recorded.frame for recorded in Recording(LOGS / "tractor.log", zone_named("UTC"))]

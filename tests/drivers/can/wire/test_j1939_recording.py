@@ -13,7 +13,10 @@ from tests.drivers.can.j1939_bench import Bench, S
 SHARED = Path(__file__).parents[5] / "shared" / "can"
 RECORDING = SHARED / "logs" / "tractor.log"
 EXPECTED = SHARED / "logs" / "tractor.expected.jsonl"
-pytestmark = pytest.mark.skipif(not RECORDING.exists(), reason="the shared recording is not on this machine")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(not RECORDING.exists(), reason="the shared recording is not on this machine"),
+]
 
 SITE = """
 links: {{bus: {{driver: can, channel: can0, database: [{database}]}}}}

@@ -92,6 +92,7 @@ def passes(case):
     return not is_invalid and len(found) == len(outputs) and all(map(is_same, found, outputs))
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not FOLDER.is_dir(), reason="the official FHIRPath suite is not there")
 def test_official_suite():
     cases = list(ElementTree.parse(FOLDER / "tests-fhir-r4.xml").iter("test"))

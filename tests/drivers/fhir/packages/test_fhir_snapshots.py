@@ -85,6 +85,7 @@ def differences(pair: tuple[dict[str, Any], dict[str, Any]]) -> list[Any]:
     ] + [None] * (not order)
 
 
+@pytest.mark.integration
 def test_us_core_has_the_same_snapshots() -> None:
     if not US_CORE.is_file():
         pytest.skip("the package is not there")

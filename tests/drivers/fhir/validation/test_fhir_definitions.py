@@ -56,6 +56,7 @@ def test_a_version_is_compared() -> None:
     assert DEFINITIONS.resource(f"{url}|5.0.0") is None
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not OFFICIAL.is_dir(), reason="the official definitions are not there")
 @pytest.mark.parametrize("name", ["Meta", "Binary"])
 def test_packager_additions_are_removed(name: str) -> None:

@@ -71,6 +71,7 @@ def shared_bundles() -> dict[str, bytes]:
     return bundles
 
 
+@pytest.mark.integration
 @needs_messages
 def test_every_message_becomes_a_consistent_transaction() -> None:
     bundles = shared_bundles()
@@ -84,6 +85,7 @@ def test_every_message_becomes_a_consistent_transaction() -> None:
         assert max(Counter(conditions(transaction)).values()) == 1, name
 
 
+@pytest.mark.integration
 @needs_messages
 def test_every_bundle_is_valid() -> None:
     assert {name: errors for name, data in shared_bundles().items() if (errors := errors_in(data))} == {}
@@ -370,6 +372,7 @@ ODD = [
 ]
 
 
+@pytest.mark.integration
 @needs_messages
 def test_official_sample_matches_official_patient() -> None:
     message = (
@@ -393,6 +396,7 @@ def test_official_sample_matches_official_patient() -> None:
     assert actual["identifier"][0]["value"] in official_values("identifier/value")
 
 
+@pytest.mark.integration
 @needs_messages
 def test_official_bundle_becomes_adt_message() -> None:
     transaction = json.loads((SAMPLES / "FHIR_bundle.hl7_ADT_A01.json").read_bytes())

@@ -362,6 +362,7 @@ def errors(data: bytes, fault: Fault) -> list[tuple[str, str]]:
     return [(finding.place, finding.rule) for finding in findings if finding.is_warning is fault.is_warning]
 
 
+@pytest.mark.integration
 def test_outcome_expression_locates_each_error() -> None:
     """Each FHIRPath expression selects one element; it uses value where JSON has valueQuantity."""
     paths = set()
@@ -377,6 +378,7 @@ def test_outcome_expression_locates_each_error() -> None:
     assert {"Patient.link[0]", "Procedure", "Patient.extension[0].value"} <= paths
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", FAULTS)
 def test_injected_error_is_reported_at_its_path(name: str) -> None:
     fault = FAULTS[name]

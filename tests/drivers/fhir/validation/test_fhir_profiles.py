@@ -310,6 +310,7 @@ def test_user_written_slices_of_every_kind(tmp_path: Path) -> None:
         assert (not errors) is is_right, name
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not US_CORE.is_file(), reason="the package US Core is not there")
 def test_us_core_valid_and_invalid_resources() -> None:
     validator = Validator(load_definitions([US_CORE]).definitions)

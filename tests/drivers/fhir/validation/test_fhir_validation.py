@@ -87,6 +87,7 @@ def test_official_examples_are_valid() -> None:
     assert {file.name: errors for file in files if (errors := error_messages(file.read_bytes()))} == {}
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not EXAMPLES.is_dir(), reason="the official examples are not there")
 def test_xml_is_validated_like_json() -> None:
     """Warnings and unchecked items match too."""

@@ -11,7 +11,10 @@ from tests.system.waiting import ROOT
 
 EXPORTS = ROOT.parent / "shared/s7"
 ROBOT = EXPORTS / "Canabis220+Robot"
-pytestmark = pytest.mark.skipif(not ROBOT.is_dir(), reason=f"{EXPORTS} with real exports is missing")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(not ROBOT.is_dir(), reason=f"{EXPORTS} with real exports is missing"),
+]
 
 
 def test_three_exports_of_one_tag_table_agree():
@@ -21,7 +24,6 @@ def test_three_exports_of_one_tag_table_agree():
     assert imported((ROBOT / "PLCTags.sdf").read_bytes(), encoding="cp1251") == (workbook, [])
 
 
-@pytest.mark.integration
 def test_offsets_equal_those_that_tia_portal_gave_to_the_hmi():
     [(_, rows)] = read_sheets(
         (ROBOT / "HMITags34.xlsx").read_bytes(), "hmi", "Hmi Tags", rows_max=9999
@@ -35,7 +37,6 @@ def test_offsets_equal_those_that_tia_portal_gave_to_the_hmi():
         assert "%" + tags[member.replace("_1.ACT", ".ACT")]["at"] == address
 
 
-@pytest.mark.integration
 def test_offsets_equal_those_in_the_listings_of_another_library():
     listings = list(EXPORTS.glob("dotnetprojects*/DB*.awl"))
     assert listings
