@@ -18,7 +18,7 @@ from bench.rig import Plant, Programs, compile_programs, plant
 from tests.timeouts import scaled_timeout
 
 
-@pytest.fixture(scope="module", params=["c", "python"])
+@pytest.fixture(scope="module", params=[pytest.param("c", marks=pytest.mark.integration), "python"])
 def programs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Programs:
     if request.param == "python":
         return Programs(plant=(sys.executable, "-m", "bench.plant"), hammer=None)

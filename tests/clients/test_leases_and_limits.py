@@ -234,6 +234,7 @@ console.log(JSON.stringify(results.map(({ reason }) => reason instanceof Invalid
 """
 
 
+@pytest.mark.integration
 def test_javascript_keeps_integers_exact_and_rejects_the_same_requests() -> None:
     program = IN_JAVASCRIPT.replace("LIB", (CLIENTS / "javascript/lib").as_uri())
     assert (

@@ -78,7 +78,7 @@ def test_compiled_clients_verify_the_gateway_certificate(language: str, tmp_path
     test_client_verifies_the_gateway_certificate(compile_program(language, tmp_path), tmp_path)
 
 
-@pytest.mark.parametrize("write", [python, javascript])
+@pytest.mark.parametrize("write", [python, pytest.param(javascript, marks=pytest.mark.integration)])
 def test_client_verifies_the_gateway_certificate(write: Any, tmp_path: Path) -> None:
     authority, other = Authority(tmp_path, "site"), Authority(tmp_path, "other")
     cert, key = authority.issue("gateway")
