@@ -37,7 +37,7 @@ def no_administrator(console: Console) -> Iterator[Callable[[], None]]:
 
 @pytest.mark.parametrize(
     ("scheme", "rules"),
-    [pytest.param("light", None, marks=pytest.mark.integration), ("dark", ["color-contrast"])],
+    [("light", None), ("dark", ["color-contrast"])],
 )
 def test_main_and_login_pages_have_no_accessibility_violations(
     open_page: Callable[..., Any],

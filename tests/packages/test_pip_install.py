@@ -76,6 +76,7 @@ def test_sdist_runs_both_demos(python_files, tmp_path):
     run_plant_demo(environment.gateway)
 
 
+@pytest.mark.long
 def test_install_from_git_runs_both_demos(tmp_path):
     environment = Environment(tmp_path)
     environment.install(

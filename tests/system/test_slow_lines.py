@@ -26,6 +26,7 @@ LINES = {"8 kbit/s": (1_000, SMALL_BYTES), "20 kbit/s": (2_500, SMALL_BYTES), "s
 """Bytes per second and receive buffer size of each link."""
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.timeout(900)

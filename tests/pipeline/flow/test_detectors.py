@@ -13,6 +13,7 @@ from gateway.pipeline.flow.detection import DetectorSettings
 from gateway.pipeline.flow.detectors import DetectorRunner
 from tests.pipeline.flow import anomaly_benchmark
 from tests.pipeline.flow.series_rig import DAY_S, SECOND_NS, scores
+from tests.seeds import sample
 
 DATA = Path(__file__).parents[4] / "shared" / "data"
 HELD_OUT = DATA.parent / "corpora" / "data"  # only for reports: never choose a setting on it
@@ -51,7 +52,7 @@ def test_outlier_scores_above_fifty_in_the_numenta_benchmark(folder):
     assert points > 50
 
 
-@pytest.mark.integration
+@pytest.mark.long
 @pytest.mark.skipif(not HELD_OUT.exists(), reason=f"the labelled data of {HELD_OUT} is not here")
 def test_the_numenta_benchmark_on_series_that_were_not_used_for_tuning():
     points = numenta_score(anomaly_benchmark.read(HELD_OUT / "nab", "*"))
@@ -147,7 +148,7 @@ def select_columns(rows, columns):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", sample([1, 2], every=2))
 def test_four_normal_weeks_raise_at_most_one_false_alarm_each(seed):
     alarms = alarms_of(list(plant(seed)))
     assert sum(map(len, alarms.values())) <= 4, alarms

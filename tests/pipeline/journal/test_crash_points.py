@@ -24,7 +24,7 @@ from tests.pipeline.journal.support import (
     read_all,
     rewritten,
 )
-from tests.seeds import seeds
+from tests.seeds import sample, seeds
 
 Seen = set[tuple[int, int]]
 
@@ -197,7 +197,7 @@ THIN_PACKED = msgspec.structs.replace(THIN, compression=Compression.ZSTD)
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("settings", [THIN, THIN_PACKED])
+@pytest.mark.parametrize("settings", sample([THIN, THIN_PACKED], every=2, first=1))
 def test_a_crash_at_every_operation_of_thinning_loses_nothing_uncounted(
     settings: JournalSettings, salts: Callable[[int], None]
 ) -> None:

@@ -31,6 +31,7 @@ SUBJECTS = {  # map → the resource types that it converts to messages
     "observation-to-oru-r01": ("Observation",),
 }
 LARGE_BYTES = 40_000
+SAMPLED = ["bundle-to-adt", "bundle-to-orm", "observation-to-json"]  # also checked once for each field path
 needs_corpora = pytest.mark.skipif(
     not all(map(Path.is_dir, CORPORA)), reason="no corpora beside the checkout"
 )
@@ -156,14 +157,16 @@ def dicom_objects() -> Iterator[tuple[str, bytes]]:
 
 @needs_corpora
 @pytest.mark.integration
-@pytest.mark.parametrize("name", SUBJECTS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[pytest.mark.long] * (name in SAMPLED)) for name in SUBJECTS]
+)
 def test_no_value_of_the_fhir_corpora_is_dropped(name: str) -> None:
     assert check(name, fhir_documents(name), is_complete=True)["documents"] >= 10
 
 
 @pytest.mark.integration
 @needs_corpora
-@pytest.mark.parametrize("name", ["bundle-to-adt", "bundle-to-orm", "observation-to-json"])
+@pytest.mark.parametrize("name", SAMPLED)
 def test_no_field_path_of_the_fhir_corpora_is_dropped(name: str) -> None:
     assert check(name, fhir_documents(name), is_complete=False)["carried"] >= 15
 

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.influxdb import PASSWORD, USER, influxdb, victoria_metrics
+from tests.seeds import sample
 from tests.system.outage_site import site
 from tests.system.plant import Plant
 from tests.system.process import Gateway, no_tracebacks
@@ -81,7 +82,9 @@ def test_law(law, influx, tmp_path):
     check_law(law, InfluxRig(influx), tmp_path)
 
 
-@pytest.mark.parametrize("law", [law for law in laws_of("influx") if law != "partial_acceptance"])
+@pytest.mark.parametrize(
+    "law", sample([law for law in laws_of("influx") if law != "partial_acceptance"], every=9)
+)
 def test_law_at_victoria_metrics(law, tmp_path):
     with victoria_metrics(tmp_path / "server") as server:
         check_law(law, VictoriaRig(server), tmp_path)

@@ -17,6 +17,7 @@ from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.expressions import compile_invariant
 from tests.drivers.fhir.fhirpath.paths import compile_path
 from tests.peers import require
+from tests.seeds import sample
 from tests.timeouts import scaled_timeout
 
 EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
@@ -85,7 +86,7 @@ def as_rule(type_name: str, key: str, resource: Any, context: Context) -> list[s
 
 
 @pytest.mark.interop
-@pytest.mark.parametrize("share", range(8))
+@pytest.mark.parametrize("share", sample(range(8), every=8))
 @pytest.mark.timeout(300)
 def test_each_invariant_gives_the_same_result_as_the_peer(share: int) -> None:
     if not EXAMPLES.is_dir():
