@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from typing import Annotated, ClassVar, Final, Literal, NamedTuple
 
+import msgspec
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config.alarms import TagAlarm
@@ -15,6 +16,7 @@ from gateway.config.values import Deadband, Duration, Text, fault
 from gateway.core.errors import Problem
 from gateway.core.formatting import exact
 from gateway.core.point import Priority, ValueType
+from gateway.core.point_kind import PointKind, PointTraits
 
 
 def _number_pair(value: object) -> tuple[float, float]:
@@ -261,6 +263,21 @@ class Tag(Model):
             return ValueType(self.result)
         driver_type = self.value_type()
         return ValueType.FLOAT if self.is_calculated and driver_type is ValueType.INT else driver_type
+
+    def device_traits(self) -> PointTraits:
+        """Return the meaning of the driver's values and commands. The default follows from the type."""
+        return PointTraits.of_type(self.value_type())
+
+    def traits(self) -> PointTraits:
+        """Return the meaning of the tag's values and commands, after `expr` or `convert`.
+
+        The result of an expression means what its author intended, so only its type is known.
+        """
+        traits = self.device_traits()
+        if not self.is_calculated:
+            return traits
+        kind = PointKind.of_type(self.point_type())
+        return msgspec.structs.replace(traits, type=self.point_type(), kind=kind, command_kind=kind)
 
     @property
     def is_switch(self) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from typing import Final
 
 import msgspec
 
@@ -36,6 +37,36 @@ class RefusalCause(enum.Enum):
     STORAGE = "storage"  # it cannot be written to the audit file
     DEVICE = "device"  # the device rejected it
     ROLE = "role"  # the user's role may not write this point
+    OPERATION = "operation"  # the point cannot perform this operation
+
+
+class Operation(enum.Enum):
+    """The effect that a command asks for. A target performs it exactly, or rejects the command."""
+
+    SET = "set"  # take the value and keep it; includes CLOSE, TRIP and double commands
+    PULSE = "pulse"  # take the value, and return to the opposite one after a time
+    RAISE = "raise"  # move one step up
+    LOWER = "lower"  # move one step down
+
+
+class Action(msgspec.Struct, frozen=True):
+    """An operation with its parameters."""
+
+    operation: Operation = Operation.SET
+    pulse_ns: int | None = None  # duration of a pulse; None: as configured for the target
+    is_long_pulse: bool = False  # the sender asked for the longer of the target's configured durations
+
+
+SET: Final = Action()
+
+
+class Assignment(msgspec.Struct, frozen=True, kw_only=True):
+    """One value of a command that has several."""
+
+    device: str
+    tag: str
+    value: Value
+    action: Action = SET
 
 
 class Command(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,6 +81,7 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
     received_ns: int  # by the gateway's wall clock
     deadline_monotonic_ns: int  # by the monotonic clock; the command is not sent after it
     selection: str = ""  # id of the selection that this command uses; "" without one
+    action: Action = SET  # a driver gets only operations that the tag's `traits` declare
 
     @property
     def target(self) -> str:

@@ -8,7 +8,7 @@ from typing import Protocol, runtime_checkable
 import msgspec
 
 from gateway.core.batch import Batch
-from gateway.core.command import Command, CommandResult
+from gateway.core.command import SET, Action, Command, CommandResult
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.core.role import Role
@@ -74,6 +74,7 @@ class CommandService(Protocol):
         issuer: str,
         selection: str = "",
         role: Role | None = None,
+        action: Action = SET,
     ) -> CommandResult:
         """Validate, audit and execute one command. The result is final.
 
@@ -82,7 +83,9 @@ class CommandService(Protocol):
         """
         ...
 
-    async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
+    async def select(
+        self, device: str, tag: str, value: Value, *, issuer: str, action: Action = SET
+    ) -> CommandResult:
         """Check a command and reserve its point. The device selects it too, if its protocol can.
 
         ACCEPTED is final here: the point is reserved for this issuer for some time, and the result's id names

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, Protocol
 
-from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.command import SET, Action, CommandResult, Outcome, RefusalCause
 from gateway.core.point import INTERNAL_PREFIX, Value
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
@@ -45,29 +45,40 @@ class BridgedCommandService:
         issuer: str,
         selection: str = "",
         role: Role | None = None,
+        action: Action = SET,
     ) -> CommandResult:
         """Execute a command, redirected to the underlying tag if the point has an inverse mapping."""
         inverse = self._inverses.get((device, tag))
         if inverse is None:
             return await self._commands.command(
-                device, tag, value, issuer=issuer, selection=selection, role=role
+                device, tag, value, issuer=issuer, selection=selection, role=role, action=action
             )
         converted = _convert(inverse, value)
         if isinstance(converted, RejectedCommand):
             return await self._reject(converted, issuer)
         return await self._commands.command(
-            inverse.device, inverse.tag, converted[0], issuer=issuer, selection=selection, role=role
+            inverse.device,
+            inverse.tag,
+            converted[0],
+            issuer=issuer,
+            selection=selection,
+            role=role,
+            action=action,
         )
 
-    async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
+    async def select(
+        self, device: str, tag: str, value: Value, *, issuer: str, action: Action = SET
+    ) -> CommandResult:
         """Select a point, redirected to the underlying tag if it has an inverse mapping."""
         inverse = self._inverses.get((device, tag))
         if inverse is None:
-            return await self._commands.select(device, tag, value, issuer=issuer)
+            return await self._commands.select(device, tag, value, issuer=issuer, action=action)
         converted = _convert(inverse, value)
         if isinstance(converted, RejectedCommand):
             return await self._reject(converted, issuer)
-        return await self._commands.select(inverse.device, inverse.tag, converted[0], issuer=issuer)
+        return await self._commands.select(
+            inverse.device, inverse.tag, converted[0], issuer=issuer, action=action
+        )
 
     async def cancel(self, selection: str) -> None:
         """Cancel a selection in the wrapped service."""

@@ -13,7 +13,7 @@ from gateway.config.site import CommandRule, Site
 from gateway.core.abilities import implements
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
-from gateway.core.command import AgeProof, Arrival, Command, CommandResult, Outcome, Policy
+from gateway.core.command import SET, Action, AgeProof, Arrival, Command, CommandResult, Outcome, Policy
 from gateway.core.errors import Problem
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Value
@@ -217,9 +217,10 @@ class CommandDispatcher(Part):
         arrival: Arrival = _LIVE,
         policy: Policy = _NO_AGE_LIMIT,
         role: Role | None = None,
+        action: Action = SET,
     ) -> CommandResult:
         """Execute a write from a client of one of the gateway's servers, and return the result."""
-        parsed = _parsed_command(device, tag, value, issued_ns)
+        parsed = _parsed_command(device, tag, value, issued_ns, action)
         return await self.execute(
             parsed, issuer=issuer, arrival=arrival, policy=policy, selection=selection, role=role
         )
@@ -283,9 +284,11 @@ class CommandDispatcher(Part):
         """Return the result of the command with this id, or None if it is not remembered."""
         return self._gatekeeper.result_of(identity, issuer=issuer)
 
-    async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
+    async def select(
+        self, device: str, tag: str, value: Value, *, issuer: str, action: Action = SET
+    ) -> CommandResult:
         """Select a point for a client of one of the gateway's servers (select-before-operate)."""
-        parsed = _parsed_command(device, tag, value)
+        parsed = _parsed_command(device, tag, value, action=action)
         with self._track_in_flight() as resume_readers:
             if resume_readers is None:
                 return await self._gatekeeper.reject(_too_many(parsed), issuer=issuer)
@@ -432,9 +435,18 @@ def _rank(rejection: RejectedCommand) -> tuple[bool, int]:
     return rejection.reply_topic is not None, -rejection.status
 
 
-def _parsed_command(device: str, tag: str, value: Value, issued_ns: int | None = None) -> ParsedCommand:
+def _parsed_command(
+    device: str, tag: str, value: Value, issued_ns: int | None = None, action: Action = SET
+) -> ParsedCommand:
     return ParsedCommand(
-        device=device, tag=tag, value=value, id=None, issued_ns=issued_ns, ttl_ns=None, reply_topic=None
+        device=device,
+        tag=tag,
+        value=value,
+        id=None,
+        issued_ns=issued_ns,
+        ttl_ns=None,
+        reply_topic=None,
+        action=action,
     )
 
 

@@ -128,6 +128,7 @@ class Gatekeeper:
             received_ns=self._clock.wall_ns(),
             deadline_monotonic_ns=self._clock.monotonic_ns() + (DEADLINE_NS if ttl_ns is None else ttl_ns),
             selection=selection,
+            action=parsed.action,
         )
 
     async def execute_parsed(

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.command import CommandResult, Outcome
+from gateway.core.command import SET, Action, CommandResult, Outcome
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Point, Value
 from gateway.pipeline.translate.binary import FORMS, read
@@ -68,6 +68,7 @@ class ParsedCommand(msgspec.Struct, frozen=True, kw_only=True):
     issued_ns: int | None  # the issuer's wall clock
     ttl_ns: int | None  # time to live requested by the issuer
     reply_topic: bytes | None
+    action: Action = SET
 
 
 class RejectedCommand(msgspec.Struct, frozen=True, kw_only=True):

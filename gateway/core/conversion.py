@@ -1,0 +1,175 @@
+"""Converts values and commands between a point and the form in which a server or a bridge presents it."""
+
+from __future__ import annotations
+
+import math
+from decimal import Decimal
+from typing import Final
+
+import msgspec
+
+from gateway.core import quality as q
+from gateway.core.command import SET, Action, Operation
+from gateway.core.float32 import as_singles, shortest_singles
+from gateway.core.point import NUMBER_TYPES, Value, ValueType
+from gateway.core.point_kind import (
+    DOUBLE_FAULTY,
+    DOUBLE_INTERMEDIATE,
+    DOUBLE_OFF,
+    DOUBLE_ON,
+    STEP_CODES,
+    PointKind,
+    PointTraits,
+)
+from gateway.core.quality import Quality
+
+_NO_STATE: Final = q.BAD | q.INVALID
+_DOES_NOT_FIT: Final = q.BAD | q.OVERFLOW
+_TWO_STATES: Final = frozenset({PointKind.SWITCH, PointKind.DOUBLE})
+_NUMERIC: Final = NUMBER_TYPES | {ValueType.BOOL}
+_NOT_CURRENT: Final = q.STALE | q.COMM_LOST | q.NOT_YET_READ
+
+
+class ConversionError(ValueError):
+    """A command has no exact meaning for its target. The message has the form "found X, expected Y"."""
+
+
+class WireForm(msgspec.Struct, frozen=True, kw_only=True):
+    """The form of a value on the other side: a served type, or the target of a bridge."""
+
+    kind: PointKind
+    type: ValueType
+    scale: float = 1.0  # value of one unit on the wire, in the point's unit
+    offset: float = 0.0  # value of zero on the wire
+    is_single: bool = False  # a float of 32 bits
+    has_codes: bool = False  # a number without a kind, which carries the codes of double points and steps
+
+
+class Conversion(msgspec.Struct, frozen=True, kw_only=True):
+    """The conversion between one point and one wire form, in both directions."""
+
+    point: PointTraits
+    wire: WireForm
+    low: float = -math.inf  # limits of a written value, in the point's unit
+    high: float = math.inf
+
+    def read_problem(self) -> str:
+        """Return why the point's values cannot be shown in the wire form, or an empty string."""
+        if self.wire.kind in _TWO_STATES and self.point.kind in {PointKind.STEP, PointKind.COUNTER}:
+            return f"a {self.point.kind.value} cannot be shown as a {self.wire.kind.value}"
+        return ""
+
+    def write_problem(self) -> str:
+        """Return why no command in the wire form has a meaning for the point, or an empty string."""
+        is_step = self.point.command_kind is PointKind.STEP
+        if self.wire.kind is PointKind.STEP and not is_step:
+            return f"a {self.point.command_kind.value} cannot be raised or lowered"
+        if is_step and self.wire.kind is not PointKind.STEP and not self.wire.has_codes:
+            return "a step position can only be raised or lowered, not set"
+        return ""
+
+    def to_wire(self, value: Value, quality: Quality) -> tuple[Value, Quality]:
+        """Return a value of the point in the wire form, with its quality.
+
+        A value without an equivalent becomes None and bad. The caller checks the range of its encoding.
+        """
+        if not isinstance(value, int | float) or self.wire.type not in _NUMERIC:
+            return value, quality
+        if self.wire.kind in _TWO_STATES:
+            return self._state_to_wire(value, quality)
+        number = self._number_to_wire(value)
+        if not math.isfinite(number):
+            return None, q.worst(quality, _DOES_NOT_FIT)
+        return number, quality
+
+    def from_wire(self, value: Value, action: Action = SET) -> Value:
+        """Return the value that a command in the wire form writes to the point. Raises `ConversionError`.
+
+        The command service checks the point's limits, and whether it can pulse.
+        """
+        if problem := self.write_problem():
+            raise ConversionError(problem)
+        if action.operation in STEP_CODES:
+            return STEP_CODES[action.operation]
+        if not isinstance(value, int | float) or self.point.type not in _NUMERIC:
+            return value
+        if self.wire.kind in _TWO_STATES:
+            return self._state_from_wire(value)
+        return self._number_from_wire(value)
+
+    def _state_to_wire(self, value: float, quality: Quality) -> tuple[Value, Quality]:
+        if self.read_problem():
+            return None, q.worst(quality, q.BAD | q.CONFIG_FAULT)
+        if self.wire.kind is PointKind.DOUBLE:
+            if self.point.kind is PointKind.SWITCH:
+                return (DOUBLE_ON if value else DOUBLE_OFF), quality
+            if value in {DOUBLE_INTERMEDIATE, DOUBLE_OFF, DOUBLE_ON, DOUBLE_FAULTY}:
+                return int(value), quality
+            return None, q.worst(quality, _DOES_NOT_FIT)
+        if self.point.kind is not PointKind.DOUBLE:
+            return bool(value), quality
+        if value in {DOUBLE_OFF, DOUBLE_ON}:
+            return value == DOUBLE_ON, quality
+        return None, q.worst(quality, _NO_STATE)
+
+    def _state_from_wire(self, value: float) -> Value:
+        is_double = self.wire.kind is PointKind.DOUBLE
+        if is_double and value not in {DOUBLE_OFF, DOUBLE_ON}:
+            raise ConversionError(f"found the state {value}, expected 1 (off) or 2 (on)")
+        is_on = value == DOUBLE_ON if is_double else bool(value)
+        if self.point.command_kind is PointKind.DOUBLE:
+            return DOUBLE_ON if is_on else DOUBLE_OFF
+        if self.point.type is ValueType.BOOL:
+            return is_on
+        return float(value) if self.point.type is ValueType.FLOAT else int(value)
+
+    def _number_to_wire(self, value: float) -> float:
+        wire = self.wire
+        number = value if wire.scale == 1 and not wire.offset else (value - wire.offset) / wire.scale
+        return round(number) if wire.type is ValueType.INT and math.isfinite(number) else float(number)
+
+    def _number_from_wire(self, raw: float) -> Value:
+        """Return the point's value for a number. Whatever `to_wire` shows can be written back."""
+        wire = self.wire
+        if not math.isfinite(raw):
+            raise ConversionError(f"found {raw}, expected a finite number")
+        is_exact = not wire.is_single or (self.point.type is ValueType.INT and raw == int(raw))
+        number = raw if is_exact else shortest_singles(as_singles([raw]))[0]
+        if wire.scale != 1 or wire.offset:  # in decimal, so that 95 * 0.01 is 0.95
+            number = float(Decimal(repr(+number)) * Decimal(repr(wire.scale)) + Decimal(repr(wire.offset)))
+            if not math.isfinite(number):
+                raise ConversionError(f"found {raw}, expected a number that is finite after scaling")
+        nearest = min(max(number, self.low), self.high)
+        if nearest != number and self._is_shown_as(nearest, raw):
+            number = nearest
+        if self.point.type is ValueType.FLOAT:
+            return float(number)
+        integer = round(number)
+        if integer != number and not self._is_shown_as(integer, raw):
+            raise ConversionError(f"found {number}, expected an integer")
+        if self.point.type is ValueType.INT:
+            return integer
+        if integer not in {0, 1}:
+            raise ConversionError(f"found {integer}, expected 0 or 1")
+        return bool(integer)
+
+    def _is_shown_as(self, value: float, raw: float) -> bool:
+        """Return whether `raw` stands for `value`. Senders round or truncate to the wire's step."""
+        exact = (value - self.wire.offset) / self.wire.scale
+        if self.wire.type is ValueType.INT:
+            return abs(exact - raw) < 1 - 1e-9
+        if self.wire.is_single:
+            return as_singles([exact]) == as_singles([raw])
+        return math.isclose(exact, raw, rel_tol=1e-14)
+
+
+def is_current(quality: Quality) -> bool:
+    """Return whether a value may be presented as current to a receiver that gets no quality."""
+    return not q.is_bad(quality) and not quality & _NOT_CURRENT
+
+
+def step_operation(code: Value) -> Operation | None:
+    """Return the operation that the code of a step command stands for, or None for any other value."""
+    if isinstance(code, bool):
+        return None
+    return next((operation for operation, known in STEP_CODES.items() if known == code), None)
