@@ -20,6 +20,11 @@ class Outcome(enum.Enum):
     EXPIRED = "expired"  # expired before it was sent
     UNKNOWN = "unknown"  # sent, but the response timed out: it may have been executed
 
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the device has confirmed the write."""
+        return self is Outcome.SENT or self is Outcome.VERIFIED
+
 
 class RefusalCause(enum.Enum):
     """The reason why a command was not executed. Servers translate it into their protocol's codes."""
@@ -38,6 +43,7 @@ class RefusalCause(enum.Enum):
     DEVICE = "device"  # the device rejected it
     ROLE = "role"  # the user's role may not write this point
     OPERATION = "operation"  # the point cannot perform this operation
+    SKIPPED = "skipped"  # another value of the same command failed
 
 
 class Operation(enum.Enum):
@@ -113,6 +119,7 @@ class CommandResult(msgspec.Struct, frozen=True, kw_only=True):
     cause: RefusalCause | None = None  # cause of the rejection, if known
     is_passing: bool = False  # transient failure: nothing was sent, and the same command may succeed later
     native: str = ""  # the device's error code, for servers with the same protocol: "KIND CODE"
+    parts: tuple[PartResult, ...] = ()  # for a command with several values: the result of each, in order
 
     def of_selection(self) -> CommandResult:
         """Return the result to report when the select step failed.
@@ -121,6 +128,13 @@ class CommandResult(msgspec.Struct, frozen=True, kw_only=True):
         """
         outcome = Outcome.REJECTED if self.outcome is Outcome.UNKNOWN else self.outcome
         return msgspec.structs.replace(self, outcome=outcome, reason=f"select failed: {self.reason}")
+
+
+class PartResult(msgspec.Struct, frozen=True):
+    """The result of one value of a command that has several."""
+
+    target: str  # `device/tag`
+    result: CommandResult
 
 
 class AgeProof(enum.Enum):

@@ -8,7 +8,7 @@ from typing import Protocol, runtime_checkable
 import msgspec
 
 from gateway.core.batch import Batch
-from gateway.core.command import SET, Action, Command, CommandResult
+from gateway.core.command import SET, Action, Assignment, Command, CommandResult, RefusalCause
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.core.role import Role
@@ -80,6 +80,33 @@ class CommandService(Protocol):
 
         `selection` is the id that `select` returned. The command must be for the same point and value. `role`
         is the requesting user's role, or None for a program that the configuration allows.
+        """
+        ...
+
+    async def command_all(
+        self, assignments: Sequence[Assignment], *, issuer: str, role: Role | None = None
+    ) -> CommandResult:
+        """Check all values, then write them in order until one fails. This is not atomic.
+
+        `parts` of the result has each value's result, and `cause` is that of the first failure. The outcome
+        is UNKNOWN if only some values were written, because REJECTED means that nothing was changed.
+        """
+        ...
+
+    async def reject(
+        self,
+        device: str,
+        tag: str,
+        value: Value,
+        *,
+        issuer: str,
+        reason: str,
+        cause: RefusalCause = RefusalCause.VALUE,
+        action: Action = SET,
+    ) -> CommandResult:
+        """Audit and report a command that the caller has rejected, and return its REJECTED result.
+
+        `value` is the value as it was received. The point's name is put in front of `reason`.
         """
         ...
 

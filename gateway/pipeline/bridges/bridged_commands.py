@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
-from gateway.core.command import SET, Action, CommandResult, Outcome, RefusalCause
+from gateway.core.command import SET, Action, Assignment, CommandResult, Outcome, RefusalCause
 from gateway.core.point import INTERNAL_PREFIX, Value
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
@@ -64,6 +64,44 @@ class BridgedCommandService:
             selection=selection,
             role=role,
             action=action,
+        )
+
+    async def command_all(
+        self, assignments: Sequence[Assignment], *, issuer: str, role: Role | None = None
+    ) -> CommandResult:
+        """Execute a command with several values, each redirected as in `command`."""
+        redirected = []
+        for assignment in assignments:
+            inverse = self._inverses.get((assignment.device, assignment.tag))
+            if inverse is None:
+                redirected.append(assignment)
+                continue
+            converted = _convert(inverse, assignment.value)
+            if isinstance(converted, RejectedCommand):
+                return await self._reject(converted, issuer)
+            redirected.append(
+                Assignment(
+                    device=inverse.device, tag=inverse.tag, value=converted[0], action=assignment.action
+                )
+            )
+        return await self._commands.command_all(redirected, issuer=issuer, role=role)
+
+    async def reject(
+        self,
+        device: str,
+        tag: str,
+        value: Value,
+        *,
+        issuer: str,
+        reason: str,
+        cause: RefusalCause = RefusalCause.VALUE,
+        action: Action = SET,
+    ) -> CommandResult:
+        """Audit and report a rejected command under the name of the underlying tag."""
+        if (inverse := self._inverses.get((device, tag))) is not None:
+            device, tag = inverse.device, inverse.tag
+        return await self._commands.reject(
+            device, tag, value, issuer=issuer, reason=reason, cause=cause, action=action
         )
 
     async def select(

@@ -13,7 +13,17 @@ from gateway.config.site import CommandRule, Site
 from gateway.core.abilities import implements
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
-from gateway.core.command import SET, Action, AgeProof, Arrival, Command, CommandResult, Outcome, Policy
+from gateway.core.command import (
+    SET,
+    Action,
+    AgeProof,
+    Arrival,
+    Command,
+    CommandResult,
+    Outcome,
+    Policy,
+    RefusalCause,
+)
 from gateway.core.errors import Problem
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Value
@@ -275,6 +285,24 @@ class CommandDispatcher(Part):
             )
         self._record_last(parsed, result)
         return result
+
+    async def reject(
+        self,
+        device: str,
+        tag: str,
+        value: Value,
+        *,
+        issuer: str,
+        reason: str,
+        cause: RefusalCause = RefusalCause.VALUE,
+        action: Action = SET,
+    ) -> CommandResult:
+        """Audit and report a command that a server has rejected, as in `CommandService.reject`."""
+        target = f"{device}/{tag}"
+        rejection = RejectedCommand(
+            reason=f"{target}: {reason}", target=target, value=value, action=action, cause=cause
+        )
+        return await self.execute(rejection, issuer=issuer)
 
     async def refuse(self, rejection: RejectedCommand, *, issuer: str) -> None:
         """Audit a request that is invalid or not permitted."""

@@ -283,12 +283,13 @@ class Gatekeeper:
             id=rejected.id or "",
             device=device,
             tag=tag,
-            value=None,
+            value=rejected.value,
+            action=rejected.action,
             issuer=issuer,
             received_ns=self._clock.wall_ns(),
             deadline_monotonic_ns=self._clock.monotonic_ns(),
         )
-        result = command.result(Outcome.REJECTED, rejected.reason)
+        result = command.result(Outcome.REJECTED, rejected.reason, cause=rejected.cause)
         return await self._reject(command, result)
 
     async def _execute_queued(

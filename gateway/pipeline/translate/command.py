@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.command import SET, Action, CommandResult, Outcome
+from gateway.core.command import SET, Action, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Point, Value
 from gateway.pipeline.translate.binary import FORMS, read
@@ -79,6 +79,9 @@ class RejectedCommand(msgspec.Struct, frozen=True, kw_only=True):
     reply_topic: bytes | None = None
     id: str | None = None
     status: int = 400  # HTTP status, for transports that report one
+    value: Value = None  # the requested value, if it is known
+    action: Action = SET
+    cause: RefusalCause | None = None
 
 
 class _Entry(msgspec.Struct, frozen=True):
