@@ -12,9 +12,9 @@ from gateway.client.watches import Watches
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Value
 from gateway.core.quality import Quality
+from gateway.core.written_values import is_same_value
 
 READS: Final = 2  # read requests per read-back, in addition to waiting for a report
-_FLOAT32_TOLERANCE: Final = 1e-6  # relative tolerance, a little above the rounding error of a 32-bit float
 
 
 class ReadBack(msgspec.Struct, frozen=True, kw_only=True):
@@ -29,6 +29,7 @@ class ReadBack(msgspec.Struct, frozen=True, kw_only=True):
     ask: Callable[[], None]  # requests a read, since an unchanged value is not reported
     waits_first: bool = False  # wait for a report before the first read request
     least: float = 0.0  # absolute tolerance for the comparison
+    is_exact: bool = False  # `expected` is rounded as the device stores it, even if it is a 32-bit float
 
 
 class Verification:
@@ -66,11 +67,8 @@ class Verification:
         return command.result(Outcome.UNKNOWN, reason)
 
     def _on_value(self, value: Value, quality: Quality) -> None:  # noqa: ARG002 - a bad sample has no value
-        if not self._verified.done() and self._is_expected(value):
+        back = self._read_back
+        if not self._verified.done() and is_same_value(
+            value, back.expected, is_exact=back.is_exact, tolerance=back.least
+        ):
             self._verified.set_result(value)
-
-    def _is_expected(self, actual: Value) -> bool:
-        written = self._read_back.expected
-        if isinstance(actual, float) and isinstance(written, int | float):
-            return abs(actual - written) <= max(abs(written) * _FLOAT32_TOLERANCE, self._read_back.least)
-        return actual == written

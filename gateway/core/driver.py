@@ -416,6 +416,19 @@ class OnDemandDriver(Protocol):
         ...
 
 
+@runtime_checkable
+class TagReader(Protocol):
+    """A driver that can read single tags. Without it, `read_now` follows each write to a scanned tag."""
+
+    def read_tags(self, device: str, tags: Collection[str]) -> None:
+        """Request a read that starts after this call, and pass its values to the sink. Returns immediately.
+
+        It is called after writes, repeatedly until the device shows them, so requests must not accumulate.
+        The driver skips tags that it does not poll, and may read more than `tags`.
+        """
+        ...
+
+
 class DeviceReader(Protocol):
     """Triggers unscheduled reads of devices."""
 

@@ -26,6 +26,7 @@ from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
 from gateway.pipeline.commands.interventions import InterventionFile
 from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.commands.write_tracker import WriteTracker
 from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.renamed import RenamedStreams
@@ -129,6 +130,10 @@ class Core:
             release=self.hub.release,
             leads=leads,
         )
+        self.written: Final = WriteTracker(
+            image=lambda: self.hub.image, encode=self.commands.written_value, read_tags=self.links.read_tags
+        )
+        gatekeeper.send = self.written.send
         self.server_events: Final = ServerEventLog(
             filesystem, state, hub=self.hub, clock=clock, run_in_thread=run_in_thread, launch=launch
         )
@@ -174,6 +179,7 @@ class Core:
         self.hub.set_expressions(compiled.expressions.blocks)
         self.discarded_values.collect(compiled.links.values(), self.hub.image)
         self.hub.connect(streams, Image(layouts))
+        self.written.set_site(site)
         self.hub.supplied = frozenset(compiled.supplied)
         policies = self.links.time_policies()
         self.hub.source_times.configure(policies, self.hub.image)
@@ -242,6 +248,7 @@ class Core:
 
     async def stop(self) -> None:
         """Stop the links, save the counters and server events, and flush the journal."""
+        self.written.close()
         await self.links.stop(timeout_s=LINKS_STOP_S)
         await self._counters.close(self.hub.counts)
         await self._spans.close(self._window_states)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -13,6 +13,7 @@ import msgspec
 
 from gateway.aio.supervisor import Supervisor
 from gateway.config.site import DeviceSpec, LinkSpec
+from gateway.core.abilities import implements
 from gateway.core.alarms import FaultReportingDriver, ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -31,6 +32,7 @@ from gateway.core.driver import (
     PastValues,
     ReadsHistory,
     TagDiscoveryDriver,
+    TagReader,
 )
 from gateway.core.formatting import first_few, rfc3339
 from gateway.core.frames import FrameLog
@@ -303,6 +305,18 @@ class Links(Part):
             return f"{link.spec.driver} devices send unsolicited reports and cannot be read on demand"
         driver.read_now(device)
         return ""
+
+    def read_tags(self, device: str, tags: Collection[str]) -> None:
+        """Request a read of tags that were written, unless the device is offline or they are not polled."""
+        driver = self.driver_of(device)
+        if self.offline_reason(device):
+            return
+        if implements(driver, TagReader):
+            driver.read_tags(device, tags)
+            return
+        readings = (self._find_reading(device, tag) for tag in tags)
+        if any(reading is not None and reading.scan in self._compiled.site.scans for reading in readings):
+            self.read_now(device)
 
     def driver_of(self, device: str) -> LinkDriver | None:
         """Return the driver of a device's link, or None if the link is not running."""

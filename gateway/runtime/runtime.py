@@ -23,6 +23,7 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
 from gateway.core.errors import GatewayError, InvariantError, StorageError
 from gateway.core.service import KeepsBacklog, Part
+from gateway.core.written_values import WrittenValues
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.state_directory import BACKLOG_AT_STOP
 from gateway.pipeline.commands.audit import Audit
@@ -340,6 +341,7 @@ class Gateway:
         return {
             Configuration: configuration,
             Devices: core.links,
+            WrittenValues: core.written,
             Hub: core.hub,
             CommandDispatcher: core.commands,
             ManualOverrides: core.overrides,

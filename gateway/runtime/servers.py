@@ -32,6 +32,7 @@ from gateway.core.driver import (
 )
 from gateway.core.frames import FrameLog
 from gateway.core.ports import LogsEvents, ServerEventLog
+from gateway.core.written_values import UsesWrittenValues, WrittenValues
 from gateway.pipeline.bridges.bridged_commands import BridgedCommandService, RejectionAuditingService
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.image import Image
@@ -82,6 +83,7 @@ class Servers(FlowService[Compiled]):
         state: Path,
         history: PastValues,
         devices: DeviceReader,
+        written: WrittenValues,
         alarms: Callable[[], Alarms | None],
     ) -> None:
         """`image()` returns the hub's current process image.
@@ -97,6 +99,7 @@ class Servers(FlowService[Compiled]):
         self._state: Final = state
         self._history: Final = history
         self._devices: Final = devices
+        self._written: Final = written
         self._alarms: Final = alarms
         self._running: dict[str, Server] = {}
         self._reports: Final = Reports()
@@ -131,6 +134,8 @@ class Servers(FlowService[Compiled]):
                     driver.recall_from(self._history)
                 if isinstance(driver, ReadsDevices):
                     driver.read_devices_with(self._devices)
+                if isinstance(driver, UsesWrittenValues):
+                    driver.use_written_values(self._written)
                 alarms: object = self._alarms()
                 if isinstance(driver, FaultReportingDriver) and isinstance(alarms, ReportedAlarms):
                     driver.report_faults_to(alarms)

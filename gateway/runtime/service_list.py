@@ -11,6 +11,7 @@ from gateway.api.ports import Devices, Ports
 from gateway.core.alarms import Alarms
 from gateway.core.feature import Stage
 from gateway.core.service import Service
+from gateway.core.written_values import WrittenValues
 from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.deliveries import Deliveries
@@ -43,6 +44,7 @@ def _servers(ports: Ports) -> Service[Any]:
         state=ports.state,
         history=ports.host(HistoryService),
         devices=ports.host(Devices),
+        written=ports.host(WrittenValues),
         alarms=partial(ports.service, Alarms),
     )
 

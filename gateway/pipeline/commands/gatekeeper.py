@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -18,6 +18,7 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival, Command, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.errors import StorageError
+from gateway.core.late_inhibition import INHIBITION
 from gateway.core.ports import CommandTarget, ValidatingTarget
 from gateway.core.role import Role
 from gateway.core.tasks import RunInThread
@@ -84,6 +85,10 @@ class Gatekeeper:
         self.inhibition: Callable[[str], str] = lambda _target: ""
         self.on_result: Callable[[Command, CommandResult], None] = lambda _command, _result: None
         """Callback that receives the final result of each command, once."""
+        self.send: Callable[[CommandTarget, Command, Callable[[], None]], Awaitable[CommandResult]] = (
+            lambda route, command, on_sent: route.execute(command, on_sent)
+        )
+        """Passes a command to its driver. The running gateway sets `WriteTracker.send`."""
         self._accepted = Memory(opened.taken, taken_max)
         self._rejected = Memory(opened.refused, REJECTED_MAX)
         self._points: Mapping[str, Writable] = {}
@@ -361,8 +366,9 @@ class Gatekeeper:
     async def _send(
         self, command: Command, route: CommandTarget, on_sent: Callable[[], None]
     ) -> CommandResult:
+        INHIBITION.set(self.inhibition)
         try:
-            result = await route.execute(command, on_sent)
+            result = await self.send(route, command, on_sent)
         except Exception as error:
             log.exception(
                 "driver failed to execute a command", extra={"target": command.target, "id": command.id}
