@@ -15,8 +15,10 @@ from drivers.dnp3.quality import Flags
 from gateway.config.scalars import did_you_mean, format_choices, format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
+from gateway.core.point_kind import PointKind
 
 INDEX_MAX: Final = 0xFFFF  # limit of qualifiers 01 and 28; no known device goes beyond it
+_KINDS: Final = {Flags.DOUBLE: PointKind.DOUBLE, Flags.COUNTER: PointKind.COUNTER}
 
 
 class Family(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,6 +38,11 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
 
     def __str__(self) -> str:
         return self.words
+
+    @property
+    def kind(self) -> PointKind:
+        """The meaning of the type's values."""
+        return _KINDS.get(self.flags) or PointKind.of_type(self.value_type)
 
     @property
     def with_article(self) -> str:

@@ -16,6 +16,7 @@ from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.point_kind import PointTraits
 
 
 class Pulse(Model):
@@ -101,6 +102,19 @@ class Dnp3Tag(Tag):
 
     def value_type(self) -> ValueType:
         return self.at.family.value_type if self.type is None else ValueType(self.type)
+
+    def device_traits(self) -> PointTraits:
+        family, write = self.at.family, self.write
+        controls = [] if write is None else [item for item in (write.on, write.off) if item is not None]
+        has_two_coils = any(control.tcc != "none" for control in controls)
+        is_pulsed = any(control.op in {"pulse_on", "pulse_off"} for control in controls)
+        return PointTraits(
+            type=self.value_type(),
+            kind=family.kind,
+            command_kind=family.kind,
+            can_pulse=family.key == "bo" and write is not None and not has_two_coils,
+            is_repeatable=not (has_two_coils or is_pulsed),
+        )
 
     @property
     def is_switch(self) -> bool:

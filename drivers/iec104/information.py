@@ -35,12 +35,20 @@ from drivers.iec104.wire.terms import TypeId as T
 from gateway.core import quality as q
 from gateway.core.float32 import SINGLE_MAX, SINGLE_OVER, shortest_singles
 from gateway.core.point import Value, ValueType
+from gateway.core.point_kind import PointKind
 from gateway.core.quality import Quality
 
 # in the native flags, the descriptor is below this bit and family-specific data starts at it
 FAMILY_BITS_SHIFT: Final = 8
 Columns: TypeAlias = tuple[tuple[Any, ...], ...]
 _NO_NUMBER: Final = q.BAD | q.INVALID
+_KINDS: Final = {
+    "single": PointKind.SWITCH,
+    "double": PointKind.DOUBLE,
+    "protection_event": PointKind.DOUBLE,  # §7.2.6.10: the same states
+    "step": PointKind.STEP,
+    "counter": PointKind.COUNTER,
+}
 
 
 class Read(NamedTuple):
@@ -77,6 +85,11 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
     read: Callable[[Columns], Read]
     write: Callable[[Value, Quality, int], tuple[Any, ...]]
     write_good: Callable[[Sequence[Value]], Columns | None] = lambda _values: None
+
+    @property
+    def kind(self) -> PointKind:
+        """The meaning of the family's values and commands."""
+        return _KINDS.get(self.name, PointKind.MEASUREMENT)
 
     @property
     def types(self) -> tuple[int, ...]:

@@ -16,6 +16,7 @@ from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.point_kind import PointKind, PointTraits
 
 ADDRESS_MAX: Final = 0xFF_FFFF  # an information object address has three octets
 PULSES: Final = {
@@ -102,6 +103,11 @@ class Iec104Write(Write):
         description="Timeout for each response. Default: the device's command_timeout.",
     )
 
+    @property
+    def effective_qualifier(self) -> int:
+        """The qualifier (QU or QL) that `pulse` or `qualifier` specifies."""
+        return int(PULSES[self.pulse]) if self.qualifier is None else self.qualifier
+
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.type is not None and not self.type.is_command:
@@ -120,6 +126,20 @@ class Iec104Tag(Information, Tag):
 
     def value_type(self) -> ValueType:
         return self.type.family.value_type
+
+    def device_traits(self) -> PointTraits:
+        family = self.type.family
+        command_kind = COMMAND_OF.get(self.command_type() or 0, family).kind
+        qualifier = Pulse.UNSPECIFIED if self.write is None else self.write.effective_qualifier
+        is_single = command_kind is PointKind.SWITCH
+        is_latched = qualifier in {Pulse.UNSPECIFIED, Pulse.PERSISTENT}
+        return PointTraits(
+            type=family.value_type,
+            kind=family.kind,
+            command_kind=command_kind,
+            can_pulse=is_single and self.write is not None and qualifier < Pulse.PERSISTENT,
+            is_repeatable=is_latched if is_single else command_kind not in {PointKind.DOUBLE, PointKind.STEP},
+        )
 
     @property
     def is_switch(self) -> bool:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import math
+from collections.abc import Callable, Iterable, Iterator
 
 import msgspec
 
@@ -13,13 +14,17 @@ from gateway.config.links import Links
 from gateway.config.models import Exposed
 from gateway.config.repeat import shift_node
 from gateway.config.scalars import choice, format_value
-from gateway.config.selection import Selection
-from gateway.config.site import ExposedPoint, ExposeRule, Path_
+from gateway.config.selection import Selection, declared_tags
+from gateway.config.site import ExposedPoint, ExposeRule, Path_, WriteTerms
+from gateway.config.tag import Tag
 from gateway.config.tree import FilePosition, Mapping, Node, Sequence, is_null, to_python, without
-from gateway.core.point import ValueType
+from gateway.core.errors import Problem
+from gateway.core.point import INTERNAL_PREFIX, ValueType
+from gateway.core.point_kind import PointKind, PointTraits
 
 SHIFTED: tuple[str, ...] = ("at", "quality", "command_at")
 """Keys whose addresses increase by `stride` for each successive point that a pattern matches."""
+_NO_TERMS = WriteTerms()
 
 
 class Exposures:
@@ -45,6 +50,7 @@ class Exposures:
         self._calculated = calculated
         self._is_declared = is_written
         self._errors = faults
+        self._shared_traits: dict[PointTraits, PointTraits] = {}  # a large site has few distinct ones
 
     def build(self, section: Node | None) -> tuple[ExposeRule, ...]:
         """Return the rules for the valid entries."""
@@ -116,6 +122,7 @@ class Exposures:
             points=tuple(exposed),
             path=path,
             omitted=tuple(omitted),
+            stopped=tuple(_stopped_directions(exposed, model.link)),
         )
 
     def _without_structures(self, matched: list[ExposedPoint], position: FilePosition) -> list[ExposedPoint]:
@@ -135,14 +142,25 @@ class Exposures:
         if expr is None:
             return exposed_point
         point = self._calculated.point(exposed_point.point, expr, result=result, deadband=0, path=path)
-        return msgspec.structs.replace(exposed_point, device=point.device, declared=point)
+        kind = PointKind.of_type(point.type)  # the result means what its author intended
+        return msgspec.structs.replace(
+            exposed_point,
+            device=point.device,
+            declared=point,
+            declared_traits=msgspec.structs.replace(
+                exposed_point.traits, type=point.type, kind=kind, command_kind=kind
+            ),
+            terms=WriteTerms(has_expr=exposed_point.terms.has_expr),  # the limits are in the tag's unit
+        )
 
     def _with_resettable_counter(self, exposed_point: ExposedPoint, server: str, path: Path_) -> ExposedPoint:
         """Return the entry with its point replaced by a resettable counter, if clients may clear it."""
         if not exposed_point.model.is_clearable or exposed_point.declared.type is not ValueType.INT:
             return exposed_point  # the server reports an unsuitable type
         point = self._calculated.resettable_counter(exposed_point.point, server, path)
-        return msgspec.structs.replace(exposed_point, device=point.device, declared=point)
+        return msgspec.structs.replace(
+            exposed_point, device=point.device, declared=point, declared_traits=None
+        )
 
     def _models(self, node: Mapping) -> ServerModels | None:
         link = node.items.get("link")
@@ -181,7 +199,10 @@ class Exposures:
         if not isinstance(node, Mapping):
             self._errors.add((node.place, format_value(to_python(node)), "a mapping: at, type …"))
             return
-        matched = [(point.device or spec.name, point) for spec, point in self._selection.points(key)]
+        matched = [
+            (point.device or spec.name, point, declared_tags(spec)[point.tag].model)
+            for spec, point in self._selection.points(key)
+        ]
         if not matched and not self._is_declared(key):
             found_text = f"{format_value(key)}, which no tag matches"
             self._errors.report_unmatched((position, found_text, "an existing device/tag"), device=device)
@@ -193,7 +214,7 @@ class Exposures:
             self._errors.add((stride.place, found_text, expected))
             return
         model: Exposed | None = None
-        for number, (owner, point) in enumerate(matched):
+        for number, (owner, point, tag_model) in enumerate(matched):
             if model is None or by:  # without a stride, all points share one model
                 member = node
                 if number and isinstance(by, int):
@@ -221,7 +242,36 @@ class Exposures:
                         "write: on the tag as well",
                     )
                 )
-            yield ExposedPoint(device=owner, declared=point, model=model, path=path)
+            traits = tag_model.traits()
+            yield ExposedPoint(
+                device=owner,
+                declared=point,
+                model=model,
+                path=path,
+                declared_traits=self._shared_traits.setdefault(traits, traits),
+                terms=_write_terms(tag_model) if model.write else _NO_TERMS,
+            )
+
+
+def _write_terms(tag: Tag) -> WriteTerms:
+    write = tag.write
+    if write is None:
+        return _NO_TERMS
+    return WriteTerms(
+        low=-math.inf if write.min is None else write.min,
+        high=math.inf if write.max is None else write.max,
+        has_expr=write.expr is not None,
+    )
+
+
+def _stopped_directions(points: Iterable[ExposedPoint], link: str) -> Iterator[Problem]:
+    for exposed in points:
+        model = exposed.model
+        if (wire := model.wire_form(exposed.declared.type)) is not None:
+            name = f"{exposed.device.removeprefix(INTERNAL_PREFIX)}/{exposed.declared.tag} on {link}"
+            yield from exposed.conversion(wire).stopped(
+                name, exposed.path, reads=not model.command_only, writes=model.write
+            )
 
 
 def _shift_addresses(node: Mapping, by: int) -> Mapping:

@@ -16,7 +16,9 @@ from gateway.config.scalars import format_value
 from gateway.config.slow_lines import Budget
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text, fault
 from gateway.core.command_topics import REQUEST, is_direct_method, is_one_topic, one_topic_problems
+from gateway.core.conversion import WireForm
 from gateway.core.errors import Problem
+from gateway.core.point import ValueType
 
 
 def _zone_name(value: object) -> str:
@@ -219,6 +221,7 @@ class Exposed(Model):
     """The keys that points of all servers share. A driver's model adds its own."""
 
     form_hints: ClassVar[FormHints] = FormHints(common=("stride", "write"), labels={"write": "Writable"})
+    supports_command_only: ClassVar[bool] = False
 
     expr: Text | None = Field(
         None,
@@ -232,6 +235,9 @@ class Exposed(Model):
     )
     write: bool = Field(
         False, description="Whether clients may write the point. Writes are checked like all commands."
+    )
+    command_only: bool = Field(
+        False, description="Whether the point only takes commands, and shows no value. Requires `write`."
     )
     stride: int = Field(
         0,
@@ -249,6 +255,17 @@ class Exposed(Model):
     def place(self, tag: str) -> str:  # noqa: ARG002 - used by subclasses
         """Return the server address at which `device/tag` is exposed, for display."""
         return str(getattr(self, "at", ""))
+
+    def wire_form(self, value_type: ValueType) -> WireForm | None:  # noqa: ARG002 - used by subclasses
+        """Return the form in which a point of this type is served, or None if it is served unchanged."""
+        return None
+
+    def problems(self) -> Iterable[Problem]:
+        yield from super().problems()
+        if self.command_only and not self.supports_command_only:
+            yield Problem(("command_only",), "command_only, which this server lacks", "no command_only")
+        elif self.command_only and not self.write:
+            yield Problem(("command_only",), "command_only without write", "write: true, or no command_only")
 
     @property
     def has_events(self) -> bool:

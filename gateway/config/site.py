@@ -4,6 +4,7 @@ and templates merged.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property
 from pathlib import Path
@@ -33,8 +34,10 @@ from gateway.config.sources import Sources
 from gateway.config.tag_spec import TagSpec as TagSpec  # noqa: PLC0414 - drivers import it from here
 from gateway.config.values import HostPort
 from gateway.config.virtual import is_read
+from gateway.core.conversion import Conversion, WireForm
 from gateway.core.errors import InvariantError, PathPart, Problem
 from gateway.core.point import Point, with_device
+from gateway.core.point_kind import PointTraits
 
 Path_ = tuple[PathPart, ...]
 CONTINUOUS = 0
@@ -139,6 +142,14 @@ class CallerSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 # gc=False for the same reason as in `TagSpec`
+class WriteTerms(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """The parts of a tag's `write` that a conversion needs."""
+
+    low: float = -math.inf
+    high: float = math.inf
+    has_expr: bool = False
+
+
 class ExposedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """One point on one server. Points of a pattern share their model."""
 
@@ -146,6 +157,20 @@ class ExposedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     declared: Point  # the point as declared, which may be shared by all devices of a template
     model: Exposed
     path: Path_
+    declared_traits: PointTraits | None = None  # None: they follow from the type
+    terms: WriteTerms = WriteTerms()
+
+    @property
+    def traits(self) -> PointTraits:
+        """The meaning of the point's values and commands, after the entry's `expr`."""
+        return self.declared_traits or PointTraits.of_type(self.declared.type)
+
+    def conversion(self, wire: WireForm) -> Conversion:
+        """Return the conversion between the point and a wire form, with the tag's write limits."""
+        terms = self.terms
+        return Conversion(
+            point=self.traits, wire=wire, low=terms.low, high=terms.high, takes_codes=terms.has_expr
+        )
 
     @property
     def point(self) -> Point:
@@ -162,6 +187,7 @@ class ExposeRule(msgspec.Struct, frozen=True, kw_only=True):
     points: tuple[ExposedPoint, ...]
     path: Path_
     omitted: tuple[str, ...] = ()  # arrays and structures that a pattern matches, but no server can expose
+    stopped: tuple[Problem, ...] = ()  # see `Site.stopped_mappings`
 
     def said(self) -> tuple[object, ...]:
         """Return the rule's content without its file location, for comparison.
@@ -170,7 +196,10 @@ class ExposeRule(msgspec.Struct, frozen=True, kw_only=True):
         """
         return (
             self.model,
-            tuple((exposed.device, exposed.declared, exposed.model) for exposed in self.points),
+            tuple(
+                (exposed.device, exposed.declared, exposed.model, exposed.declared_traits, exposed.terms)
+                for exposed in self.points
+            ),
         )
 
 
@@ -192,6 +221,7 @@ class BridgeRule(msgspec.Struct, frozen=True, kw_only=True):
     model: Any  # DeviceBridge, whose module imports this one
     points: tuple[BridgedPoint, ...]
     path: Path_
+    stopped: tuple[Problem, ...] = ()  # see `Site.stopped_mappings`
 
 
 class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` holds the cached properties
@@ -273,6 +303,14 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
         buffers = [rule.model.buffer for rule in self.publish]
         buffers += [model.buffer for model in models if isinstance(model, EventServerLink)]
         return any(buffer.durability == "spill" for buffer in buffers)
+
+    def stopped_mappings(self) -> tuple[Problem, ...]:
+        """Return the directions of exposed and bridged points that have no right conversion.
+
+        The site runs without them. Each is a warning of `gateway check`, and together they raise an alarm.
+        """
+        by_rule = [rule.stopped for rule in self.expose] + [rule.stopped for rule in self.bridge]
+        return tuple(problem for problems in by_rule for problem in problems)
 
     def exposed_on(self, link: str) -> list[ExposeRule]:
         """Return the `expose` rules of a server link."""

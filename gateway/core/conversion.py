@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from decimal import Decimal
 from typing import Final
 
@@ -10,7 +11,8 @@ import msgspec
 
 from gateway.core import quality as q
 from gateway.core.command import SET, Action, Operation
-from gateway.core.float32 import as_singles, shortest_singles
+from gateway.core.errors import PathPart, Problem
+from gateway.core.float32 import SINGLE_OVER, as_singles, shortest_singles
 from gateway.core.point import NUMBER_TYPES, Value, ValueType
 from gateway.core.point_kind import (
     DOUBLE_FAULTY,
@@ -28,6 +30,8 @@ _DOES_NOT_FIT: Final = q.BAD | q.OVERFLOW
 _TWO_STATES: Final = frozenset({PointKind.SWITCH, PointKind.DOUBLE})
 _NUMERIC: Final = NUMBER_TYPES | {ValueType.BOOL}
 _NOT_CURRENT: Final = q.STALE | q.COMM_LOST | q.NOT_YET_READ
+_COUNTER_MODULUS: Final = 1 << 32
+_WITHIN_ONE_STEP: Final = 1 - 1e-9
 
 
 class ConversionError(ValueError):
@@ -43,6 +47,9 @@ class WireForm(msgspec.Struct, frozen=True, kw_only=True):
     offset: float = 0.0  # value of zero on the wire
     is_single: bool = False  # a float of 32 bits
     has_codes: bool = False  # a number without a kind, which carries the codes of double points and steps
+    is_strict: bool = False  # a switch that shows only the numbers 0 and 1; otherwise all but 0 are on
+    is_unsigned: bool = False  # a counter that continues at 2**31 where a signed one turns negative
+    full_scale: int | None = None  # for a fraction: the integer for 100 %, which is sent as the one below it
 
 
 class Conversion(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,6 +59,29 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
     wire: WireForm
     low: float = -math.inf  # limits of a written value, in the point's unit
     high: float = math.inf
+    takes_codes: bool = False  # the user's `write.expr` gives the codes of steps their meaning
+
+    def keeps_values(self) -> bool:
+        """Return whether a caller may skip `to_wire`, if its encoder rounds and checks numbers itself."""
+        wire, kind = self.wire, self.point.kind
+        if wire.scale != 1 or wire.offset or wire.full_scale is not None:
+            return False
+        return kind is wire.kind if wire.kind in _TWO_STATES else not wire.is_unsigned
+
+    def stopped(
+        self, name: str, path: tuple[PathPart, ...], *, reads: bool, writes: bool
+    ) -> Iterator[Problem]:
+        """Yield a warning with its fix for each direction that is in use and has no conversion."""
+        if reads and (reason := self.read_problem()):
+            found = f"{name}, whose values are not passed on because {reason}"
+            yield Problem(path, found, "a numeric type, or an expr that calculates the state")
+        if writes and (reason := self.write_problem()):
+            fix = (
+                "a set-point type, no write, or a tag whose write.expr converts 1 (lower) and 2 (raise)"
+                if self.wire.kind is PointKind.STEP
+                else "a step type, no write, or a tag whose write.expr yields 1 (lower) or 2 (raise)"
+            )
+            yield Problem(path, f"{name}, whose commands are rejected because {reason}", fix)
 
     def read_problem(self) -> str:
         """Return why the point's values cannot be shown in the wire form, or an empty string."""
@@ -61,6 +91,8 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
 
     def write_problem(self) -> str:
         """Return why no command in the wire form has a meaning for the point, or an empty string."""
+        if self.takes_codes:
+            return ""
         is_step = self.point.command_kind is PointKind.STEP
         if self.wire.kind is PointKind.STEP and not is_step:
             return f"a {self.point.command_kind.value} cannot be raised or lowered"
@@ -77,6 +109,10 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
             return value, quality
         if self.wire.kind in _TWO_STATES:
             return self._state_to_wire(value, quality)
+        if self.wire.is_unsigned and value < 0:
+            if self.point.kind is not PointKind.COUNTER:
+                return None, q.worst(quality, _DOES_NOT_FIT)
+            value %= _COUNTER_MODULUS
         number = self._number_to_wire(value)
         if not math.isfinite(number):
             return None, q.worst(quality, _DOES_NOT_FIT)
@@ -90,16 +126,31 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
         if problem := self.write_problem():
             raise ConversionError(problem)
         if action.operation in STEP_CODES:
-            return STEP_CODES[action.operation]
+            code = STEP_CODES[action.operation]
+            if self.point.type is ValueType.BOOL:
+                return action.operation is Operation.RAISE
+            return float(code) if self.point.type is ValueType.FLOAT else code
         if not isinstance(value, int | float) or self.point.type not in _NUMERIC:
             return value
         if self.wire.kind in _TWO_STATES:
             return self._state_from_wire(value)
         return self._number_from_wire(value)
 
+    def action_from_wire(self, action: Action) -> Action:
+        """Return the action that goes with the result of `from_wire`."""
+        is_code = self.takes_codes and action.operation in STEP_CODES
+        return SET if is_code and self.point.command_kind is not PointKind.STEP else action
+
     def _state_to_wire(self, value: float, quality: Quality) -> tuple[Value, Quality]:
         if self.read_problem():
             return None, q.worst(quality, q.BAD | q.CONFIG_FAULT)
+        if self.point.kind is PointKind.MEASUREMENT:
+            if not math.isfinite(value):
+                return None, q.worst(quality, _NO_STATE)
+            if self.wire.scale != 1:
+                value = round(value / self.wire.scale, 0)
+            if self.wire.is_strict and value not in {0, 1}:
+                return None, q.worst(quality, _DOES_NOT_FIT)
         if self.wire.kind is PointKind.DOUBLE:
             if self.point.kind is PointKind.SWITCH:
                 return (DOUBLE_ON if value else DOUBLE_OFF), quality
@@ -126,7 +177,10 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
     def _number_to_wire(self, value: float) -> float:
         wire = self.wire
         number = value if wire.scale == 1 and not wire.offset else (value - wire.offset) / wire.scale
-        return round(number) if wire.type is ValueType.INT and math.isfinite(number) else float(number)
+        if wire.type is not ValueType.INT or not math.isfinite(number):
+            return float(number)
+        integer = round(number)
+        return integer - 1 if integer == wire.full_scale else integer
 
     def _number_from_wire(self, raw: float) -> Value:
         """Return the point's value for a number. Whatever `to_wire` shows can be written back."""
@@ -145,7 +199,7 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
         if self.point.type is ValueType.FLOAT:
             return float(number)
         integer = round(number)
-        if integer != number and not self._is_shown_as(integer, raw):
+        if integer != number and not self._is_within_step(integer, raw):
             raise ConversionError(f"found {number}, expected an integer")
         if self.point.type is ValueType.INT:
             return integer
@@ -154,13 +208,21 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
         return bool(integer)
 
     def _is_shown_as(self, value: float, raw: float) -> bool:
-        """Return whether `raw` stands for `value`. Senders round or truncate to the wire's step."""
-        exact = (value - self.wire.offset) / self.wire.scale
+        """Return whether `raw` is the wire form of `value`. Senders may also truncate a fraction."""
+        shown = self._number_to_wire(value)
         if self.wire.type is ValueType.INT:
-            return abs(exact - raw) < 1 - 1e-9
+            return shown == raw or (self.wire.full_scale is not None and self._is_adjacent(value, raw))
         if self.wire.is_single:
-            return as_singles([exact]) == as_singles([raw])
-        return math.isclose(exact, raw, rel_tol=1e-14)
+            return abs(shown) < SINGLE_OVER and as_singles([shown]) == as_singles([raw])
+        return math.isclose(shown, raw, rel_tol=1e-14)
+
+    def _is_within_step(self, value: float, raw: float) -> bool:
+        """Return whether a sender that rounds or truncates to the wire's step sends `value` as `raw`."""
+        is_integer = self.wire.type is ValueType.INT
+        return self._is_shown_as(value, raw) or (is_integer and self._is_adjacent(value, raw))
+
+    def _is_adjacent(self, value: float, raw: float) -> bool:
+        return abs((value - self.wire.offset) / self.wire.scale - raw) < _WITHIN_ONE_STEP
 
 
 def is_current(quality: Quality) -> bool:

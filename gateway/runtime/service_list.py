@@ -17,6 +17,7 @@ from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.status.history import HistoryService
+from gateway.pipeline.status.stopped_mappings import StoppedMappings
 from gateway.runtime.attached_service import ServiceKind
 from gateway.runtime.core import Core
 from gateway.runtime.feature_services import feature_services
@@ -83,6 +84,11 @@ _AFTER_LINKS: Final = (
     ServiceKind(name="windows", section=lambda compiled: compiled.windows, make=_windows),
     ServiceKind(name="bridges", section=lambda compiled: compiled.bridges, make=_bridges),
     ServiceKind(name="servers", section=lambda compiled: compiled, make=_servers),
+    ServiceKind(
+        name="mappings",
+        section=lambda compiled: compiled.site.stopped_mappings() or None,
+        make=lambda _ports: StoppedMappings(),
+    ),
 )
 
 

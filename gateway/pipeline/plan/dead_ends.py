@@ -10,7 +10,7 @@ from gateway.pipeline.plan.planners import Planners
 
 
 def dead_ends(compiled: Compiled) -> Iterator[Problem]:
-    """Yield unused uplinks, the warnings of features, and the features that failed to compile."""
+    """Yield unused uplinks, stopped mappings, the warnings of features, and the features that failed."""
     site = compiled.site
     used = {rule.uplink for rule in site.publish} | {rule.uplink for rule in site.commands}
     used.update(*(section.uplinks for section in site.feature_sections.values()))
@@ -18,6 +18,7 @@ def dead_ends(compiled: Compiled) -> Iterator[Problem]:
         if name not in used and not uplink.model.makes_documents:
             actual = f"uplink {name} without a publish rule, so no values are sent to it"
             yield Problem(uplink.path, actual, f"a rule under publish: with uplink: {name}")
+    yield from site.stopped_mappings()
     planners = Planners(site)
     yield from planners.warnings(compiled.plans)
     yield from dict.fromkeys([*compiled.failures, *planners.failures])

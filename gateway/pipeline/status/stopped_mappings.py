@@ -1,0 +1,38 @@
+"""Reports the mappings of servers and bridges in which a direction is stopped for lack of a conversion."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from gateway.core.errors import Problem
+from gateway.core.service import Service, ServiceHealth
+
+NAMED_MAX: Final = 3
+
+
+class StoppedMappings(Service[Sequence[Problem]]):
+    """A service that is degraded, and so raises a system alarm, while the site has such mappings."""
+
+    def __init__(self) -> None:
+        self._problems: Sequence[Problem] = ()
+
+    async def start(self, section: Sequence[Problem]) -> None:
+        """Report the problems of `Site.stopped_mappings`."""
+        self._problems = section
+
+    async def reload(self, section: Sequence[Problem]) -> bool:
+        """Report the problems of a new configuration."""
+        self._problems = section
+        return True
+
+    async def stop(self) -> None:
+        """Stop reporting."""
+        self._problems = ()
+
+    def health(self) -> ServiceHealth:
+        """Return a warning for each of the first few mappings."""
+        warnings = [f"found {item.found}, expected {item.expected}" for item in self._problems[:NAMED_MAX]]
+        if len(self._problems) > NAMED_MAX:
+            warnings.append(f"and {len(self._problems) - NAMED_MAX} more, which `gateway check` lists")
+        return ServiceHealth(warnings=tuple(warnings))
