@@ -50,7 +50,9 @@ def check(config: Path) -> None:
     if report.site is not None:
         try:
             compiled = compile_site(report.site)
-            for link in compiled.links.values():
+            for name, link in compiled.links.items():
+                if isinstance(link, HasRemark) and (remark := link.remark()):
+                    notes.append(f"link {name}: {remark} (note)")
                 warnings += link.warnings if isinstance(link, LinkWithWarnings) else ()
             warnings += report.site.located(dead_ends(compiled))
             for name, uplink in compiled.uplinks.items():

@@ -294,6 +294,18 @@ class KeepsFiles(Protocol):
         ...
 
 
+@runtime_checkable
+class InheritingDriver(Protocol):
+    """A driver with state in memory that must survive a reload, such as values that it repeats."""
+
+    def inherit(self, previous: object) -> None:
+        """Copy state from a stopped driver if it served the same peer, whatever its link was called.
+
+        Called before `run`, once for each driver of the same kind that the reload stopped.
+        """
+        ...
+
+
 class PastValues(Protocol):
     """Runs queries on the history stored in the journal."""
 

@@ -25,6 +25,7 @@ from gateway.core.driver import (
     ConditionalDriver,
     DeviceDiscoveryDriver,
     DiscoveredTagsCallback,
+    InheritingDriver,
     KeepsFiles,
     LinkDriver,
     LinkReport,
@@ -79,6 +80,7 @@ class Links(Part):
         self._image: Callable[[], Image] = partial(Image, ())
         self._clock_warnings: Callable[[], Mapping[str, list[str]]] = dict
         self._running: dict[str, Link] = {}
+        self._replaced: list[Link] = []  # stopped by the reload in progress
         self._closing: set[str] = set()  # links that reject new commands because a reload will close them
         self._late_scans: dict[str, LateScans] = {}  # for the links that `max_in_flight` can speed up
         self._reports: Final = Reports()
@@ -161,6 +163,7 @@ class Links(Part):
             elif self._running[name].parts is not parts:
                 self._adapt(self._running[name], parts)
             self._running[name] = self._running.pop(name)  # reinsert to keep the configuration's order
+        self._replaced = []
 
     def _adapt(self, link: Link, parts: CompiledLink) -> None:
         link.parts, link.devices = parts, fingerprint(self._compiled.site, link.spec.name)
@@ -175,6 +178,10 @@ class Links(Part):
     def _create_driver(self, spec: LinkSpec, parts: CompiledLink, sink: Sink) -> LinkDriver:
         try:
             driver: object = parts.make_driver(sink=sink, clock=self._clock)
+            if isinstance(driver, InheritingDriver):
+                for link in self._replaced:
+                    if link.spec.driver == spec.driver:
+                        driver.inherit(link.driver)
         # one failing driver must not stop the others; the traceback is logged
         except Exception as error:  # noqa: BLE001
             _log.exception("cannot create the driver", extra={"link": spec.name, "driver": spec.driver})
@@ -255,7 +262,7 @@ class Links(Part):
 
     async def stop_changed(self, compiled: Compiled) -> list[Link]:
         """Stop the links that `compiled` removes or changes, and return them."""
-        changed = self._changed(compiled)
+        changed = self._replaced = self._changed(compiled)
         try:
             for link in changed:
                 await self._supervisor.stop(link.task)
