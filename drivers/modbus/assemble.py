@@ -20,6 +20,7 @@ from drivers.modbus.scan_parts import ScanCompiler, ScanParts, device_model, tag
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
 from drivers.modbus.wire.line import BROADCAST
+from drivers.modbus.wire.pdu import ADDRESS_COUNT
 from drivers.modbus.write_targets import WriteTargets
 from gateway.client.device_health import SharedLinkState
 from gateway.client.link_keys import open_tls
@@ -106,6 +107,7 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
     compiler = ScanCompiler(_link(link), scans)
     for device in devices:
         problems += _write_problems(device)
+        problems += _command_address_problems(device)
         problems += _watch_problems(device)
         problems += _broadcast_problems(link, device)
         compiled += compiler.compile(device, problems)
@@ -158,6 +160,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
             scans[part.layout] = (scan, part.scan.every_ns, first_ns)
     return ModbusDriver(
         name=parts.link.name,
+        peer=link.port or link.wire() or "",  # not the target of a port's symlink, which a reboot can change
         endpoint=transport.make_endpoint(parts.link.name, link, clock=clock, tls=parts.tls),
         session=transport.make_session(link),
         scans=scans,
@@ -217,7 +220,12 @@ def _broadcast_problems(link: LinkSpec, device: DeviceSpec) -> Iterable[Problem]
         elif write.verify == "readback":
             description = "readback on unit 0, which never responds"
             yield Problem((*spec.path, "write", "verify"), description, "verify: none")
-        elif tag_model(spec).bit is not None and device_model(device).bit_write == "rmw":
+        elif write.pulse_ns is not None or write.off_at is not None:
+            description = "pulse or off_at on unit 0, which never confirms that an output is off"
+            yield Problem((*spec.path, "write"), description, "a unit from 1 to 247 on its device")
+        elif (write.bit if write.at else tag_model(spec).bit) is not None and device_model(
+            device
+        ).bit_write == "rmw":
             description = "a bit on unit 0, where the register cannot be read before the write"
             yield Problem(
                 (*spec.path, "write"), description, "bit_write: mask on the device, or a whole register"
@@ -305,8 +313,8 @@ def _write_problems(device: DeviceSpec) -> Iterable[Problem]:
         tag = tag_model(spec)
         assert tag.write is not None
         path = (*spec.path, "write")
-        if tag.is_part and model.bit_write == "refuse":
-            description = f"write for {tag.part_text} of {tag.at}"
+        if tag.written_part and model.bit_write == "refuse":
+            description = f"write for {tag.written_part}"
             yield Problem(path, description, "bit_write: mask (FC 22) or rmw on the device, or no write")
         function = tag.write.function or model.write_function
         if tag.write.function is None and function == "single" and tag.count > 1:
@@ -314,9 +322,31 @@ def _write_problems(device: DeviceSpec) -> Iterable[Problem]:
             yield Problem(path, description, "function: multiple on this tag, or no write")
 
 
+def _command_address_problems(device: DeviceSpec) -> Iterable[Problem]:
+    """Yield the command addresses that are out of range or shared, as they would be after `repeat`."""
+    shift, owners = device_model(device).shift, dict[str, str]()
+    for name, spec in filter_tags(device.tags, _has_command_address).items():
+        tag = tag_model(spec)
+        assert tag.write is not None
+        for key, address in tag.write.addresses.items():
+            path, output = (*spec.path, "write", key), tag.written_part or str(address)
+            if not 0 <= address.offset + shift <= ADDRESS_COUNT - tag.count:
+                yield Problem(
+                    path, f"{tag.type_name} at {address} with shift {shift}", "addresses from 0 to 65535"
+                )
+            if (owner := owners.setdefault(output, name)) != name:
+                yield Problem(
+                    path, f"{output} for both {owner} and {name}", "a separate command address for each tag"
+                )
+
+
+def _has_command_address(tag: Tag) -> bool:
+    return tag.write is not None and isinstance(tag, ModbusTag) and tag.write.at is not None
+
+
 def _is_written(tag: Tag) -> bool:
     return tag.write is not None
 
 
 def _is_written_part(tag: Tag) -> bool:
-    return tag.write is not None and isinstance(tag, ModbusTag) and tag.is_part
+    return tag.write is not None and isinstance(tag, ModbusTag) and bool(tag.written_part)

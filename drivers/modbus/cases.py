@@ -10,11 +10,12 @@ import msgspec
 
 from drivers.modbus.address import Address, parse
 from drivers.modbus.assemble import LinkParts
+from drivers.modbus.output import Output, OutputWriter, Step
 from drivers.modbus.scan import BlockRead
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Response
 from drivers.modbus.wire.pdu import FunctionCode, Table
-from drivers.modbus.write import Step, WriteTarget
+from drivers.modbus.write import WriteTarget
 from drivers.modbus.write_targets import WriteTargets
 from gateway.aio.clock import SystemClock
 from gateway.config.maps import RawData, Reading
@@ -137,13 +138,19 @@ def write_request_pdus(
         sent.append(step.pdu)
         if step.pdu[0] in _WRITES:
             return Response(None, b"", 0)
-        _, start, count = struct.unpack(">BHH", step.pdu)
-        return Response(None, data_of(target.table, start, count), 0)
+        function, start, count = struct.unpack(">BHH", step.pdu)
+        return Response(None, data_of(Table(function), start, count), 0)
+
+    writer = OutputWriter(send_request, SystemClock())
+
+    async def pulse(_command: Command, output: Output, _duration_ns: int) -> None:
+        for is_on in (True, False):
+            await writer.write(output, output.state(is_on=is_on), 0)
 
     command = Command(
         id="", device="", tag=tag, value=value, issuer="", received_ns=0, deadline_monotonic_ns=0
     )
-    steps = target.steps(value).execute(command, send_request, lambda: None, SystemClock())
+    steps = target.steps(value).execute(command, writer, pulse, lambda: None)
     try:
         # the coroutine never suspends: `send_request` returns immediately and there is no readback
         steps.send(None)

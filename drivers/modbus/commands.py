@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
+from drivers.modbus.output import OutputWriter, Step
+from drivers.modbus.pulses import Pulses
 from drivers.modbus.request_queue import Link, RequestQueue
 from drivers.modbus.requests import URGENT_MAX, Reply
 from drivers.modbus.wire.client import Lost
-from drivers.modbus.write import Step, Steps
+from drivers.modbus.write import Steps
 from drivers.modbus.write_targets import WriteTargets
 from gateway.aio.endpoint import Endpoint
 from gateway.core.clock import Clock
@@ -29,6 +30,8 @@ class Commands:
         endpoint: Endpoint,
         clock: Clock,
         offline_reason: Callable[[str], str],
+        peer: str,
+        read_tags: Callable[[str, Iterable[str]], None],
     ) -> None:
         self._link: Final = link
         self._targets: Final = targets
@@ -38,9 +41,10 @@ class Commands:
         self._offline_reason: Final = offline_reason
         # the last validated command, which is executed next
         self._validated: tuple[Command, Steps] | None = None
-        self._unit_locks: Final = {  # per-unit locks that keep other writes out of a read-modify-write
-            unit: asyncio.Lock() for unit in targets.read_modify_write_units
-        }
+        self.writer: Final = OutputWriter(self._send_request, clock, targets.read_modify_write_units)
+        self.pulses: Final = Pulses(
+            peer, writer=self.writer, endpoint=endpoint, clock=clock, read_tags=read_tags
+        )
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
         """Write one value and read it back if so configured. The result is final."""
@@ -54,14 +58,18 @@ class Commands:
         if not self._queue.urgent.has_capacity():
             reason = f"the queue of link {self._link} is full ({URGENT_MAX} requests)"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
+        if reason := self.pulses.busy_reason(target.outputs):
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.BUSY)
         validated, self._validated = self._validated, None
         try:
-            steps = validated[1] if validated and validated[0] is command else target.steps(command.value)
+            steps = (
+                validated[1]
+                if validated and validated[0] is command
+                else target.steps(command.value, command.action)
+            )
         except ValueError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.VALUE)
-        return await steps.execute(
-            command, self._send_request, on_sent, self._clock, self._unit_locks.get(target.unit)
-        )
+        return await steps.execute(command, self.writer, self.pulses.begin, on_sent)
 
     def value_objection(self, command: Command) -> str:
         """Return the reason why the value does not fit its register, or "" if it fits."""
@@ -69,7 +77,7 @@ class Commands:
         if target is None:
             return ""
         try:
-            self._validated = command, target.steps(command.value)
+            self._validated = command, target.steps(command.value, command.action)
         except ValueError as error:
             return str(error)
         return ""

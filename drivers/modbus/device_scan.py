@@ -151,6 +151,7 @@ class Scan:
         self.first_ns = 0  # monotonic time of the first response in this run; 0 if none yet
         self.is_loss_reported = False  # whether the sink has been notified that the values are lost
         self.needs_catch_up = False  # skipped or reported as lost: read it as soon as possible
+        self.is_requested = False  # a read after a write was requested since the last run started
         self.aborted: Quality = 0  # if not 0, the quality given to the unsent rest of this run
         self._use(plan)
         self._get_decoder = get_decoder

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -14,13 +14,13 @@ from drivers.modbus.connection_watch import ConnectionWatch
 from drivers.modbus.device_scan import ReadJob, Scan
 from drivers.modbus.heartbeat import Heartbeat
 from drivers.modbus.identify import IdentityInquiry
+from drivers.modbus.output import outcome_of
 from drivers.modbus.parallel import OVERLOAD_EVENTS, AutomaticParallelism
 from drivers.modbus.request_queue import Link, RequestQueue
 from drivers.modbus.requests import URGENT_MAX, Reply, Request
 from drivers.modbus.scanning import Scanning
 from drivers.modbus.transport import AnySession
 from drivers.modbus.wire.client import ClientSession, Event, Lost, Response, TimedOut
-from drivers.modbus.write import outcome_of
 from drivers.modbus.write_targets import WriteTargets
 from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
@@ -51,6 +51,7 @@ class ModbusDriver:
         self,
         *,
         name: str,
+        peer: str,
         endpoint: Endpoint,
         session: AnySession,
         scans: Mapping[Layout, tuple[Scan, int, int]],
@@ -123,7 +124,15 @@ class ModbusDriver:
             endpoint=endpoint,
             clock=clock,
             offline_reason=self.offline_reason,
+            peer=peer,
+            read_tags=self.read_tags,
         )
+        self.peer: Final = peer
+        self.writer: Final = commands.writer
+        self._pulses: Final = commands.pulses
+        self.store_pulses_in: Final = commands.pulses.use_store
+        self.is_pulsing: Final = commands.pulses.is_pulsing
+        self.end_pulses: Final = commands.pulses.end_all
         self.execute: Final = commands.execute
         self.value_objection: Final = commands.value_objection
         self.written_value: Final = commands.written_value
@@ -144,6 +153,11 @@ class ModbusDriver:
 
     # Life cycle
 
+    def inherit(self, previous: object) -> None:
+        """Keep track of the writes that a device may not have applied yet; see `InheritingDriver`."""
+        if isinstance(previous, ModbusDriver) and previous.peer == self.peer:
+            self.writer.recent_writes.update(previous.writer.recent_writes)
+
     async def run(self) -> None:
         """Keep the link open and run the scan schedule until cancelled."""
         loop = asyncio.get_running_loop()
@@ -153,8 +167,10 @@ class ModbusDriver:
         if self._parallelism is not None:
             self._parallelism.start(failed=self.endpoint.fail)
         try:
+            self._pulses.resume()
             await self.endpoint.keep_connected(self, unreachable=self._mark_link_lost)
         finally:
+            self._pulses.stop()
             if self._parallelism is not None:
                 self._parallelism.end()
             self._timer.cancel()
@@ -195,6 +211,7 @@ class ModbusDriver:
         self._connected_ns = now_ns
         if was_lost or is_renewed:
             self.scanning.catch_up(self.scanning.scans, now_ns)
+            self._pulses.retry_now()
         self._queue.fill(now_ns)
 
     def link_events(self, events: list[Event]) -> None:
@@ -388,6 +405,19 @@ class ModbusDriver:
         unit.on_reconnect()
         self.endpoint.skip_backoff()
         self.scanning.read_now(unit.scans, now_ns)
+        self._queue.fill(now_ns)
+        self.endpoint.wake()
+        self._set_timer()
+
+    def read_tags(self, device: str, tags: Iterable[str]) -> None:
+        """Read the scan classes that contain `tags`, with requests that are sent after this call."""
+        unit, names = self.units.get(device), set(tags)
+        if unit is None or not self._queue.link.keeps_requests:  # a broadcast address is never read
+            return
+        now_ns = self._clock.monotonic_ns()
+        for scan in unit.scans:
+            if any(name in scan.layout.index for name in names):
+                self.scanning.read_again(scan, now_ns)
         self._queue.fill(now_ns)
         self.endpoint.wake()
         self._set_timer()

@@ -102,7 +102,7 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
     first = location.field.first
 
     def data_of(table: Table, start: int, count: int) -> bytes:
-        if data is None:
+        if data is None or table is not location.table or not 0 <= start - first < location.field.extent:
             raise ValueError(f"this write depends on {Address(table, start)}, which has not been read yet")
         if table.has_bits:
             return data

@@ -99,7 +99,7 @@ class Scanning:
             elif is_hurried and scan.is_continuous:
                 self._done(scan, now_ns, again_ns=now_ns + YIELD_TO_COMMAND_NS)
             else:
-                scan.needs_catch_up = False
+                scan.needs_catch_up = scan.is_requested = False
                 jobs = scan.start(now_ns)
                 if jobs:
                     self._queue.put(jobs)
@@ -154,6 +154,12 @@ class Scanning:
             scan.needs_catch_up = True
         self.catch_up(scans, now_ns)
 
+    def read_again(self, scan: Scan, now_ns: int) -> None:
+        """Run a scan now or, if it is running, once more afterwards. Further requests are combined."""
+        if not scan.is_continuous:
+            scan.is_requested = True
+            self.start(self.schedule.scan_now(scan), now_ns)
+
     def handle_result(self, job: ReadJob, event: Event, now_ns: int) -> None:
         """Handle a response or failure for a job. Call `advance` after the last event of a group."""
         verdict = job.scan.handle_result(job, event, now_ns)
@@ -199,7 +205,8 @@ class Scanning:
                 if counter.is_frozen:
                     batch = stale(batch)
             self._read.append(batch)
-        again_ns = None if scan.is_continuous else scan.next_retry_ns
+        # After a request during this run, read again: some responses may be older than the request.
+        again_ns = None if scan.is_continuous else now_ns if scan.is_requested else scan.next_retry_ns
         if scan.aborted or scan.device.is_lost:
             again_ns = self._update_device_state(scan, now_ns)
         elif self._inquiries:

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
 from fractions import Fraction
-from typing import ClassVar, Final, Literal
+from typing import Annotated, ClassVar, Final, Literal
 
+import msgspec
 from pydantic import Field
 
 from drivers.modbus.address import Address
-from drivers.modbus.coding import STRING_LENGTH_MAX, Coding
+from drivers.modbus.coding import STRING_LENGTH_MAX, At, Coding
 from drivers.modbus.encode import raw_span
 from drivers.modbus.field import DataType, OutOfRangeRule
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.form_hints import FormHints
 from gateway.config.tag import Tag, Write
+from gateway.config.values import Duration
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.point_kind import PointTraits
 
 _OUT_OF_RANGE_RULES: Final = {rule.value: rule for rule in OutOfRangeRule}
 
@@ -34,12 +37,65 @@ class ModbusWrite(Write):
         description="Maximum number of write attempts per command; requires verify: readback. A write that "
         "gets no response is retried only if the read-back shows that it had no effect.",
     )
+    at: At | None = Field(
+        None, description="Coil or holding register that commands are written to. Default: the tag's `at`."
+    )
+    bit: int | None = Field(None, ge=0, le=15, description="Bit of the register in `write.at`, for a bool.")
+    off_at: At | None = Field(
+        None,
+        description="Coil that is turned on for false, while the coil in `write.at` is turned on for true.",
+    )
+    pulse_ns: Annotated[int, Duration("10ms", "1h")] | None = Field(
+        None, alias="pulse", description="Time after which the gateway turns the output of a bool off again."
+    )
+    long_pulse_ns: Annotated[int, Duration("10ms", "1h")] | None = Field(
+        None,
+        alias="long_pulse",
+        description="Duration for commands that ask for a long pulse. Default: they are rejected.",
+    )
+    max_pulse_ns: Annotated[int, Duration("10ms", "1h")] = Field(
+        "10s",
+        validate_default=True,
+        alias="max_pulse",
+        description="Longest duration that a command may specify, unless `pulse` or `long_pulse` is longer.",
+    )
+    latch: bool = Field(
+        False,
+        description="Whether a plain write of true leaves the output on, so that only pulse commands pulse.",
+    )
+
+    @property
+    def addresses(self) -> dict[str, Address]:
+        """The separate command addresses, by key."""
+        return {key: at for key, at in (("at", self.at), ("off_at", self.off_at)) if at is not None}
+
+    @property
+    def is_momentary(self) -> bool:
+        """Whether a plain write reaches the device as a pulse."""
+        return self.pulse_ns is not None and not self.latch
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.attempts > 1 and self.verify != "readback":
             expected = "verify: readback as well: a write is never retried without a read-back"
             yield Problem(("attempts",), "attempts without verify", expected)
+        if self.attempts > 1 and (self.pulse_ns is not None or self.at is not None):
+            expected = "no attempts: a read-back cannot show that such a write had no effect"
+            yield Problem(("attempts",), "attempts with pulse or a command address", expected)
+        if self.is_momentary and self.at is None and self.verify == "readback":
+            expected = "verify: none, or the output in write.at and its feedback in the tag's at"
+            yield Problem(("verify",), "readback of an output that is only pulsed", expected)
+        for name in ("long_pulse_ns", "max_pulse_ns", "latch"):
+            key = name.removesuffix("_ns")
+            if name in self.model_fields_set and (self.pulse_ns is None or self.off_at is not None):
+                found = f"{key} without pulse" if self.off_at is None else f"{key} with off_at"
+                yield Problem((key,), found, f"no {key}: it applies only to a single output with pulse")
+        if self.bit is not None and (self.at is None or self.at.table.has_bits):
+            yield Problem(("bit",), "bit without a register in write.at", "at: a holding register, or no bit")
+        coils = {address for address in self.addresses.values() if address.table is Table.COILS}
+        if self.off_at is not None and len(coils) != 2:
+            found = f"off_at {self.off_at} with {f'at {self.at}' if self.at else 'no at'}"
+            yield Problem(("off_at",), found, "two different coils in write.at and write.off_at")
 
 
 class ModbusTag(Coding, Tag):
@@ -69,6 +125,23 @@ class ModbusTag(Coding, Tag):
     def is_switch(self) -> bool:
         return super().is_switch or self.data_type is DataType.BITS
 
+    @property
+    def written_part(self) -> str:
+        """The part of a register that commands write, such as "bit 3 of hr:0", or an empty string."""
+        write = self.write
+        if write is None:
+            return ""
+        if write.at is not None and self.data_type is DataType.BOOL:
+            return "" if write.bit is None else f"bit {write.bit} of {write.at}"
+        return f"{self.part_text} of {write.at or self.at}" if self.is_part else ""
+
+    def device_traits(self) -> PointTraits:
+        traits, write = super().device_traits(), self.write
+        if write is None or (write.pulse_ns is None and write.off_at is None):
+            return traits
+        is_single = write.off_at is None
+        return msgspec.structs.replace(traits, can_pulse=is_single, is_repeatable=is_single and write.latch)
+
     def place(self) -> str:
         return str(self.at) if self.bit is None else f"{self.at} bit {self.bit}"
 
@@ -96,10 +169,24 @@ class ModbusTag(Coding, Tag):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.write is not None:
+            yield from self._output_problems(self.write)
             yield from self._write_problems(self.write)
 
+    def _output_problems(self, write: ModbusWrite) -> Iterable[Problem]:
+        is_bool = self.data_type is DataType.BOOL
+        for key, setting in (("pulse", write.pulse_ns), ("off_at", write.off_at), ("bit", write.bit)):
+            if setting is not None and not is_bool:
+                yield Problem(("write", key), f"{key} for type {self.type_name}", f"a bool, or no {key}")
+        if write.at is None:
+            return
+        needs_coil = write.bit is None if is_bool else self.at.table.has_bits
+        if write.at.table is not (Table.COILS if needs_coil else Table.HOLDING_REGISTERS):
+            expected = "a coil" if needs_coil else "a holding register"
+            expected = "a coil, or a holding register with write.bit" if is_bool else expected
+            yield Problem(("write", "at"), f"{write.at} for type {self.type_name}", expected)
+
     def _write_problems(self, write: ModbusWrite) -> Iterable[Problem]:
-        if not self.at.table.is_writable:
+        if write.at is None and not self.at.table.is_writable:
             kind = "an input register" if self.at.table is Table.INPUT_REGISTERS else "a discrete input"
             yield Problem(("write",), f"write for {kind}", "a coil or holding register, or no write")
         if write.function == "single" and self.count > 1:

@@ -1,67 +1,56 @@
-"""Writing a value to one point: building the requests, interpreting responses, and reading back."""
+"""Writing a value to one point: choosing its output, retrying, and reading back."""
 
 from __future__ import annotations
 
 import asyncio
-import enum
-from collections.abc import Awaitable, Callable, Mapping
-from types import MappingProxyType
-from typing import Final, TypeAlias
+from collections.abc import Awaitable, Callable
+from typing import TypeAlias
 
 import msgspec
 
-from drivers.modbus.rejections import describe_write_rejection
+from drivers.modbus.output import (
+    READ_BACK_WAIT_S,
+    BitWrite,
+    Failure,
+    Output,
+    OutputWriter,
+    SendRequest,
+    Step,
+    outcome_of,
+)
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import (
-    Broadcast,
-    Event,
-    ExceptionResponse,
-    Lost,
-    Mismatched,
     Response,
-    TimedOut,
 )
-from drivers.modbus.wire.pdu import ExceptionCode, Table
+from drivers.modbus.wire.pdu import Table
 from gateway.core.clock import Clock
-from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.command import SET, Action, Command, CommandResult, Operation, Outcome, RefusalCause
 from gateway.core.point import Value
 
-_VERIFY_WAIT_S: Final = 0.05  # delay between readback attempts
-# Exception codes after which the write may or may not have taken effect
-_MAYBE_DONE: Final = frozenset(
-    {
-        ExceptionCode.SERVER_DEVICE_FAILURE,
-        ExceptionCode.ACKNOWLEDGE,
-        ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND,
-    }
-)
+BeginPulse: TypeAlias = Callable[[Command, Output, int], Awaitable[Failure | None]]
+"""Callback `await begin_pulse(command, output, duration_ns)`; see `Pulses.begin`."""
 
 
-class WriteFunction(enum.Enum):
-    """The choice of function code for writes."""
+class PulseSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """The durations of an output's pulses."""
 
-    AUTO = "auto"  # 6 for one register, 16 for more
-    SINGLE = "single"  # 6 only
-    MULTIPLE = "multiple"  # 16 (15 for coils), even for a single item
+    short_ns: int
+    long_ns: int | None
+    max_ns: int  # limit of a duration that a command specifies
+    latches: bool  # `set` leaves the output on
 
-
-class BitWrite(enum.Enum):
-    """The method for writing part of a register: a bit, a bit range or one byte."""
-
-    MASK = "mask"  # function 22: the device changes the bits itself
-    READ_MODIFY_WRITE = "rmw"  # read-modify-write: a concurrent write by another client is lost
-    REFUSE = "refuse"
-
-
-class Step(msgspec.Struct, frozen=True):
-    """One request of a write. It is not sent after the monotonic time `deadline_ns`."""
-
-    unit: int
-    pdu: bytes
-    deadline_ns: int
-
-
-SendRequest: TypeAlias = Callable[[Step], Awaitable[Event | None]]
+    def duration_ns(self, action: Action) -> int:
+        """Return the duration for a pulse command. Raises ValueError if the output does not allow it."""
+        if action.pulse_ns is not None:
+            if not 0 < action.pulse_ns <= self.max_ns:
+                expected = f"more than 0 s and at most {self.max_ns / 1e9:g} s (write.max_pulse)"
+                raise ValueError(f"found a pulse of {action.pulse_ns / 1e9:g} s, expected {expected}")
+            return action.pulse_ns
+        if not action.is_long_pulse:
+            return self.short_ns
+        if self.long_ns is None:
+            raise ValueError("found a long pulse, expected a short one, or write.long_pulse on the tag")
+        return self.long_ns
 
 
 class ByPower(msgspec.Struct, frozen=True):
@@ -73,7 +62,7 @@ class ByPower(msgspec.Struct, frozen=True):
 
 
 class WriteTarget(msgspec.Struct, frozen=True, kw_only=True):
-    """The compiled write settings of a point."""
+    """The compiled write settings of a point. Its address is the one that is read."""
 
     unit: int
     table: Table
@@ -81,19 +70,33 @@ class WriteTarget(msgspec.Struct, frozen=True, kw_only=True):
     count: int  # registers or coils
     encode: Callable[[Value], bytes]  # registers in wire order, or coils packed; raises ValueError
     decode: Callable[[bytes], Value]  # decodes the data of a read response
-    function: WriteFunction = WriteFunction.AUTO
+    outputs: tuple[Output, ...]  # one output, or the coils for on and off
     mask: int = 0  # the point's bits in its register, in wire order; 0: whole registers
-    bit_write: BitWrite = BitWrite.REFUSE
+    pulse: PulseSettings | None = None
     verify_within_ns: int = 0  # 0: no read-back
     # if set, `encode` and `decode` come from the target for the current exponent
     by_power: ByPower | None = None
     attempts: int = 1  # maximum number of writes; retried only if a readback shows no effect
 
-    def steps(self, value: Value) -> Steps:
+    def steps(self, value: Value, action: Action = SET) -> Steps:
         """Prepare the steps to write `value`. Raises ValueError with a "found X, expected Y" message."""
-        if self.mask and self.bit_write is BitWrite.REFUSE:
+        if self.outputs[0].mask and self.outputs[0].bit_write is BitWrite.REFUSE:
             raise ValueError("found part of a register, expected bit_write: mask or rmw on the device")
-        return Steps(self, b"" if self.by_power is not None else self.encode(value))
+        data = b"" if self.by_power is not None else self.encode(value)
+        return Steps(self, data, self._pulse_ns(action, is_on=any(data)))
+
+    def _pulse_ns(self, action: Action, *, is_on: bool) -> int:
+        """Return how long the output is turned on, or 0 if it keeps the written value."""
+        pulse, is_pair = self.pulse, len(self.outputs) > 1
+        if action.operation is not Operation.PULSE:
+            return pulse.short_ns if pulse and not pulse.latches and (is_on or is_pair) else 0
+        if pulse is None or is_pair:
+            raise ValueError("found a pulse, expected set, or a tag with write.pulse and one output")
+        if not is_on:
+            raise ValueError(
+                "found a pulse to off, whose end would turn the output on, expected a pulse to on"
+            )
+        return pulse.duration_ns(action)
 
     def read_pdu(self) -> bytes:
         """Return the request that reads the point back."""
@@ -103,25 +106,26 @@ class WriteTarget(msgspec.Struct, frozen=True, kw_only=True):
 class Steps:
     """The execution of one write command on one target."""
 
-    __slots__ = ("_data", "_target")
+    __slots__ = ("_data", "_pulse_ns", "_target")
 
-    def __init__(self, target: WriteTarget, data: bytes) -> None:
+    def __init__(self, target: WriteTarget, data: bytes, pulse_ns: int) -> None:
+        self._pulse_ns = pulse_ns
         self._target = target
         self._data = data
 
     async def execute(
         self,
         command: Command,
-        send_request: SendRequest,
+        writer: OutputWriter,
+        begin_pulse: BeginPulse,
         on_sent: Callable[[], None],
-        clock: Clock,
-        lock: asyncio.Lock | None = None,
     ) -> CommandResult:
         """Write the value, call `on_sent`, and read it back if so configured.
 
         A write with an unknown outcome is repeated only if `attempts` allows it and a readback shows that it
-        had no effect. The lock `lock` is held until the write is answered.
+        had no effect.
         """
+        send_request = writer.send_request
         if self._target.by_power is not None:
             failure = await self._read_scale_factor(command, send_request, self._target.by_power)
             if failure is not None:
@@ -129,13 +133,10 @@ class Steps:
         attempts = self._target.attempts
         unknown_result: CommandResult | None = None  # an earlier attempt that may still take effect
         while True:
-            if lock is None:
-                failure = await self._write(command, send_request)
-            else:
-                async with lock:
-                    failure = await self._write(command, send_request)
-            if failure is None:
+            error = await self._write(command, writer, begin_pulse)
+            if error is None:
                 break
+            failure = command.result(error.outcome, error.reason, cause=error.cause)
             attempts -= 1
             if failure.outcome is not Outcome.UNKNOWN or self._target.attempts == 1:
                 if unknown_result is None:
@@ -150,10 +151,10 @@ class Steps:
                 return command.result(Outcome.VERIFIED, f"{failure.reason}, but the read-back matches", value)
             if not attempts:
                 return command.result(Outcome.UNKNOWN, f"{failure.reason}; the read-back is {value!r}", value)
-        if not self._target.verify_within_ns:
+        if not self._target.verify_within_ns or command.action.operation is Operation.PULSE:
             return command.result(Outcome.SENT, "")
         on_sent()
-        return await self._verify(command, send_request, clock)
+        return await self._verify(command, send_request, writer.clock)
 
     async def _read_scale_factor(
         self, command: Command, send_request: SendRequest, by: ByPower
@@ -178,49 +179,28 @@ class Steps:
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         return None
 
-    async def _write(self, command: Command, send_request: SendRequest) -> CommandResult | None:
-        """Send the write. Return None if the device confirmed it, otherwise the failure result."""
-        deadline_ns = command.deadline_monotonic_ns
-        request = self._write_pdu()
-        if request is None:  # read, modify, write
-            event = await send_request(self._step(self._target.read_pdu(), deadline_ns))
-            if not isinstance(event, Response):
-                outcome, reason = outcome_of(event)
-                if outcome is Outcome.UNKNOWN:
-                    outcome = Outcome.REJECTED  # only the read is in doubt, nothing was written
-                return command.result(outcome, f"cannot read the register before changing it: {reason}")
-            request = self._modified_pdu(event.data)
-        event = await send_request(self._step(request, deadline_ns))
-        return None if isinstance(event, Response) else _failure(command, event, request)
+    async def _write(self, command: Command, writer: OutputWriter, begin_pulse: BeginPulse) -> Failure | None:
+        """Send the write. Return None if the device confirmed it."""
+        outputs, data, deadline_ns = self._target.outputs, self._data, command.deadline_monotonic_ns
+        is_on = any(data)
+        output = outputs[0 if is_on else -1]
+        if self._pulse_ns:
+            return await begin_pulse(command, output, self._pulse_ns)
+        if len(outputs) == 1:
+            if output.mask != self._target.mask:  # a bool that is read and written at different bits
+                data = output.state(is_on=is_on)
+            return await writer.write(output, data, deadline_ns, command)
+        opposite = outputs[-1 if is_on else 0]  # turned off first, so that the two are never on together
+        if failure := await writer.write(opposite, opposite.state(is_on=False), deadline_ns, command):
+            return failure
+        if failure := await writer.write(output, output.state(is_on=True), deadline_ns, command):
+            return Failure(
+                Outcome.UNKNOWN, f"{opposite} is off, but turning on {output} failed: {failure.reason}"
+            )
+        return None
 
     def _step(self, request: bytes, deadline_ns: int) -> Step:
         return Step(self._target.unit, request, deadline_ns)
-
-    def _write_pdu(self) -> bytes | None:
-        target, data = self._target, self._data
-        if target.table is Table.COILS:
-            if target.count > 1 or target.function is WriteFunction.MULTIPLE:
-                return pdu.write_multiple_coils(target.start, pdu.unpack_bits(data, target.count))
-            return pdu.write_single_coil(target.start, on=bool(data[0]))
-        if target.mask:
-            if target.bit_write is BitWrite.READ_MODIFY_WRITE:
-                return None
-            return pdu.mask_write_register(
-                target.start, and_mask=0xFFFF & ~target.mask, or_mask=int.from_bytes(data, "big")
-            )
-        return self._register_pdu(data)
-
-    def _modified_pdu(self, current_data: bytes) -> bytes:
-        register = int.from_bytes(current_data, "big") & ~self._target.mask | int.from_bytes(
-            self._data, "big"
-        )
-        return self._register_pdu(register.to_bytes(2, "big"))
-
-    def _register_pdu(self, data: bytes) -> bytes:
-        target = self._target
-        if len(data) == 2 and target.function is not WriteFunction.MULTIPLE:
-            return pdu.write_single_register(target.start, int.from_bytes(data, "big"))
-        return pdu.write_multiple_registers(target.start, data)
 
     async def _verify(self, command: Command, send_request: SendRequest, clock: Clock) -> CommandResult:
         target = self._target
@@ -237,53 +217,14 @@ class Steps:
             else:
                 value = None
                 reason = f"confirmed by the device, but the read-back failed: {outcome_of(event)[1]}"
-            if clock.monotonic_ns() + _VERIFY_WAIT_S * 1e9 >= deadline_ns:
+            if clock.monotonic_ns() + READ_BACK_WAIT_S * 1e9 >= deadline_ns:
                 return command.result(Outcome.UNKNOWN, reason, value)
-            await asyncio.sleep(_VERIFY_WAIT_S)
+            await asyncio.sleep(READ_BACK_WAIT_S)
 
     def _is_as_written(self, read_data: bytes) -> bool:
         target = self._target
-        if target.table is Table.COILS:
+        if target.table.has_bits:
             return pdu.unpack_bits(read_data, target.count) == pdu.unpack_bits(self._data, target.count)
         if target.mask:
             return int.from_bytes(read_data, "big") & target.mask == int.from_bytes(self._data, "big")
         return read_data == self._data
-
-
-def _failure(command: Command, event: Event | None, request: bytes) -> CommandResult:
-    """Return the command result for a failed write, with a configuration hint if one applies."""
-    outcome, reason = outcome_of(event)
-    if not isinstance(event, ExceptionResponse):
-        return command.result(outcome, reason)
-    cause = _CAUSES.get(event.code, RefusalCause.DEVICE)
-    return command.result(outcome, describe_write_rejection(event.code, request), cause=cause)
-
-
-_CAUSES: Final[Mapping[int, RefusalCause]] = MappingProxyType(
-    {
-        ExceptionCode.ILLEGAL_DATA_VALUE: RefusalCause.VALUE,
-        ExceptionCode.SERVER_DEVICE_BUSY: RefusalCause.BUSY,
-        ExceptionCode.GATEWAY_PATH_UNAVAILABLE: RefusalCause.OFFLINE,
-    }
-)
-
-
-def outcome_of(event: Event | None) -> tuple[Outcome, str]:
-    """Return the command outcome and reason for a failed request."""
-    if event is None:
-        return Outcome.EXPIRED, "the command expired while queued for the link"
-    if isinstance(event, ExceptionResponse):
-        outcome = Outcome.UNKNOWN if event.code in _MAYBE_DONE else Outcome.REJECTED
-        return outcome, pdu.describe_exception(event.code)
-    if isinstance(event, TimedOut):
-        if event.was_sent:
-            return Outcome.UNKNOWN, "sent, but the response timed out"
-        return Outcome.EXPIRED, "timed out before it was sent"
-    if isinstance(event, Lost):
-        if event.was_sent:
-            return Outcome.UNKNOWN, "sent, but the link went down before the response arrived"
-        return Outcome.REJECTED, "the link went down before the command was sent"
-    if isinstance(event, Broadcast):
-        return Outcome.UNKNOWN, "sent as a broadcast, which no device confirms"
-    assert isinstance(event, Mismatched)
-    return Outcome.UNKNOWN, f"unexpected response: found {event.found}, expected {event.expected}"

@@ -11,11 +11,12 @@ import msgspec
 from drivers.modbus import decode, encode, field
 from drivers.modbus.columns import moved
 from drivers.modbus.config import ModbusDevice
+from drivers.modbus.output import BitWrite, Output, WriteFunction
 from drivers.modbus.scale import POWER_MAX, Scale, ScalePower
 from drivers.modbus.scan_parts import ScanParts, device_model, tag_model
-from drivers.modbus.tag import ModbusTag
+from drivers.modbus.tag import ModbusTag, ModbusWrite
 from drivers.modbus.wire.pdu import Table
-from drivers.modbus.write import BitWrite, ByPower, WriteFunction, WriteTarget
+from drivers.modbus.write import ByPower, PulseSettings, WriteTarget
 from gateway.core.point import Value
 
 _FUNCTIONS: Final = {function.value: function for function in WriteFunction}
@@ -69,12 +70,43 @@ def _target(model: ModbusDevice, tag: ModbusTag, value_field: field.Field) -> Wr
         count=value_field.count,
         encode=_encoder(value_field, low=low, high=high),
         decode=_single_decoder(value_field, table),
-        function=_FUNCTIONS[write.function or model.write_function],
+        outputs=_outputs(model, tag, write, value_field),
         mask=encode.wire_mask(value_field),
-        bit_write=_BIT_WRITES[model.bit_write],
+        pulse=_pulse_settings(write),
         verify_within_ns=write.within_ns if write.verify == "readback" else 0,
         by_power=by_power,
         attempts=write.attempts,
+    )
+
+
+def _outputs(
+    model: ModbusDevice, tag: ModbusTag, write: ModbusWrite, value_field: field.Field
+) -> tuple[Output, ...]:
+    if write.at is not None and value_field.type is field.DataType.BOOL:
+        value_field = msgspec.structs.replace(value_field, bit=write.bit)
+    return tuple(
+        Output(
+            unit=model.unit,
+            table=address.table,
+            start=address.offset + model.shift,
+            count=value_field.count,
+            mask=encode.wire_mask(value_field),
+            function=_FUNCTIONS[write.function or model.write_function],
+            bit_write=_BIT_WRITES[model.bit_write],
+            within_ns=write.within_ns,
+        )
+        for address in write.addresses.values() or (tag.at,)
+    )
+
+
+def _pulse_settings(write: ModbusWrite) -> PulseSettings | None:
+    if write.pulse_ns is None:
+        return None
+    return PulseSettings(
+        short_ns=write.pulse_ns,
+        long_ns=write.long_pulse_ns,
+        max_ns=max(write.max_pulse_ns, write.pulse_ns, write.long_pulse_ns or 0),
+        latches=write.latch,
     )
 
 

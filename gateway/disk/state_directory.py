@@ -35,6 +35,7 @@ RENAMED_UPLINKS: Final = "renamed-uplinks"  # maps renamed rules to the rules wh
 PUBLISH_RULES: Final = "publish-rules"  # settings with which the backlog of a removed rule is delivered
 BACKLOG_AT_STOP: Final = "backlog-at-stop"  # backlog of each journal directory at shutdown
 DOCUMENT_ROUTING: Final = "document-routing"  # lets documents be rerouted after a rollback
+PULSES: Final = "pulses"  # ends of pulses that devices have not confirmed
 CONFIGURATION: Final = "configuration"  # drafts and previous configurations
 DOCUMENTS: Final = "documents"  # separate journal for documents, inside the journal directory
 PATIENTS: Final = "patients"  # bed and device assignments of patients
@@ -117,8 +118,11 @@ def journal_parent_dir(state: Path, configured: str | None) -> Path:
 
 
 def is_backed_up(name: str) -> bool:
-    """Return whether a state directory entry is included in backups. Fleet membership is not."""
-    return is_gateway_data(name) and name not in {FLEET_AGENT, FLEET_PROGRAMS, FLEET_UPDATES}
+    """Return whether a state directory entry is included in backups.
+
+    Fleet membership is not. Nor are the ends of pulses, which a restore would write to devices.
+    """
+    return is_gateway_data(name) and name not in {FLEET_AGENT, FLEET_PROGRAMS, FLEET_UPDATES, PULSES}
 
 
 def is_gateway_data(name: str) -> bool:

@@ -20,7 +20,7 @@ from gateway.core.service import Part
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
-from gateway.disk.state_directory import PUBLISH_RULES, RENAMED_UPLINKS
+from gateway.disk.state_directory import PUBLISH_RULES, PULSES, RENAMED_UPLINKS
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
@@ -41,6 +41,7 @@ from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.subscriptions import LANES
 from gateway.runtime.discarded_values import DiscardedValues
 from gateway.runtime.links import Links
+from gateway.runtime.pulse_store import StoredPulses
 from gateway.runtime.store import Store
 
 if TYPE_CHECKING:
@@ -108,6 +109,7 @@ class Core:
             marks_time=compiled.site.journal.unsynchronised == "mark",
         )
         self.discarded_values: Final = DiscardedValues(self.hub, site_clock)
+        self.links.store_pulses_in(StoredPulses(AtomicFile(filesystem, state / PULSES), run_in_thread))
         self.links.find_readings_with(self._find_reading)
         self.links.find_image_with(lambda: self.hub.image)
         self.links.find_clock_warnings_with(self.hub.source_times.warnings)

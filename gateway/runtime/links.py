@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
@@ -40,6 +41,7 @@ from gateway.core.frames import FrameLog
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Value
 from gateway.core.ports import CommandTarget, Sink
+from gateway.core.pulses import PulsingDriver
 from gateway.core.quality import GOOD, STALE, UNCERTAIN, Quality
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import Part
@@ -54,12 +56,14 @@ from gateway.pipeline.views.source import DeviceStatus, LinkStatus
 from gateway.runtime.failed_driver import FailedDriver
 from gateway.runtime.link_components import link_component
 from gateway.runtime.link_state import effective_report
+from gateway.runtime.pulse_store import StoredPulses
 
 _log = logging.getLogger("gateway.links")
 
 CLOCKS_SHOWN_MAX: Final = 3  # warnings about device clocks, for each link
 FINISH_COMMANDS_S: Final = 5.0  # how long a reload waits for commands in flight before it closes their links
 _FINISH_POLL_S: Final = 0.01
+_END_PULSES_S: Final = 1.0  # how long a link that stops may take to end its pulses
 
 
 class Links(Part):
@@ -74,6 +78,7 @@ class Links(Part):
         self._supervisor: Final = supervisor
         self._clock: Final = clock
         self._history: PastValues | None = None
+        self._pulses: StoredPulses | None = None
         self._on_discovered_tags: DiscoveredTagsCallback | None = None
         self._add_devices: AddDevices | None = None
         self._find_reading: Callable[[str, str], Reading | None] = _no_reading
@@ -102,6 +107,10 @@ class Links(Part):
         Called before `start`.
         """
         self._history = history
+
+    def store_pulses_in(self, pulses: StoredPulses) -> None:
+        """Set the store for the ends of pulses. Called before `start`."""
+        self._pulses = pulses
 
     def report_tags_to(self, take_tags: DiscoveredTagsCallback) -> None:
         """Set the callback that receives the tags that drivers discover. Called before `start`."""
@@ -189,6 +198,8 @@ class Links(Part):
         if isinstance(driver, LinkDriver):
             if isinstance(driver, KeepsFiles):
                 driver.set_state_dir(self._state)
+            if isinstance(driver, PulsingDriver) and self._pulses is not None:
+                driver.store_pulses_in(self._pulses)
             if isinstance(driver, ReadsHistory) and self._history is not None:
                 driver.recall_from(self._history)
             if isinstance(driver, TagDiscoveryDriver) and self._on_discovered_tags is not None:
@@ -244,7 +255,8 @@ class Links(Part):
         self._closing = {link.spec.name for link in self._changed(compiled)}
 
         def busy_links() -> set[str]:
-            return self._closing & {link.spec.name for link in map(self._link_of, busy_devices()) if link}
+            busy = {link.spec.name for link in map(self._link_of, busy_devices()) if link}
+            return {name for name in self._closing if name in busy or _is_pulsing(self._running[name].driver)}
 
         if not busy_links():
             return False
@@ -264,6 +276,7 @@ class Links(Part):
         """Stop the links that `compiled` removes or changes, and return them."""
         changed = self._replaced = self._changed(compiled)
         try:
+            await _end_pulses(changed)
             for link in changed:
                 await self._supervisor.stop(link.task)
                 del self._running[link.spec.name]
@@ -274,6 +287,7 @@ class Links(Part):
 
     async def stop(self, *, timeout_s: float) -> None:
         """Stop all links concurrently."""
+        await _end_pulses(self._running.values())
         stopping = [self._supervisor.stop(link.task, timeout_s=timeout_s) for link in self._running.values()]
         await asyncio.gather(*stopping)
 
@@ -381,7 +395,9 @@ class Links(Part):
         )
 
     def components(self) -> Iterator[Component]:
-        """Yield one component for each link."""
+        """Yield one component for each link, and one while a pulse is overdue."""
+        if self._pulses is not None:
+            yield from self._pulses.components()
         now_ns, clocks = self._clock.monotonic_ns(), self._clock_warning_texts()
         for name, link in self._running.items():
             convert = partial(self._component, link, clocks.get(name, ""))
@@ -464,6 +480,17 @@ class Links(Part):
             counters=dict(report.counters),
             devices=_devices(report, self._compiled.site.devices, link.driver),
         )
+
+
+def _is_pulsing(driver: object) -> bool:
+    return implements(driver, PulsingDriver) and driver.is_pulsing()
+
+
+async def _end_pulses(links: Iterable[Link]) -> None:
+    drivers = [link.driver for link in links if implements(link.driver, PulsingDriver)]
+    with contextlib.suppress(TimeoutError):  # the remaining ends stay stored, and are reported as overdue
+        async with asyncio.timeout(_END_PULSES_S):
+            await asyncio.gather(*[driver.end_pulses() for driver in drivers])
 
 
 def _no_reading(_device: str, _tag: str) -> None:

@@ -7,6 +7,7 @@ import struct
 
 import pytest
 
+from drivers.modbus.output import Output
 from drivers.modbus.wire.pdu import Table
 from drivers.modbus.write import WriteTarget
 from tests.drivers.modbus.rig import Plc, Request, Rig, compile_link_parts, driven, frame
@@ -127,6 +128,7 @@ def test_bit_write_without_mask_or_rmw_is_rejected_at_run_time() -> None:
         encode=lambda _value: b"\x01",
         decode=lambda data: data,
         mask=8,
+        outputs=(Output(unit=1, table=Table.HOLDING_REGISTERS, start=4, count=1, mask=8),),
     )
     with pytest.raises(ValueError, match="expected bit_write: mask or rmw"):
         target.steps(True)

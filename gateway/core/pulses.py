@@ -1,0 +1,58 @@
+"""The contract for pulses that the gateway times itself, and whose ends it therefore stores."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Protocol, runtime_checkable
+
+import msgspec
+
+
+class PulseEnd(msgspec.Struct, frozen=True, kw_only=True):
+    """A write that must still turn an output off. Its fields are stored.
+
+    It identifies the output physically, because a reload can rename or remove the tag, device and link.
+    """
+
+    peer: str  # network address or serial port
+    output: str  # human-readable address, unique within `peer`
+    device: str  # with `tag`: the name that the output had when the pulse began
+    tag: str
+    write: dict[str, Any]  # the driver's description of the write, as JSON
+
+
+class PulseStore(Protocol):
+    """Keeps the ends of pulses across restarts, and raises an alarm for those that are overdue."""
+
+    def ends_for(self, peer: str) -> Sequence[PulseEnd]:
+        """Return the stored ends of one peer."""
+        ...
+
+    async def add(self, end: PulseEnd) -> None:
+        """Store an end durably. Raises `StorageError`, and the pulse must then not begin."""
+        ...
+
+    async def remove(self, end: PulseEnd) -> None:
+        """Remove an end durably. Raises `StorageError`."""
+        ...
+
+    def mark_overdue(self, end: PulseEnd, reason: str) -> None:
+        """Report why an end is not complete. The report lasts until the end is removed."""
+        ...
+
+
+@runtime_checkable
+class PulsingDriver(Protocol):
+    """A driver that makes a pulse from two writes. Its `run` sends the stored ends of its peer."""
+
+    def store_pulses_in(self, store: PulseStore) -> None:
+        """Set the store. Called once, before `run`."""
+        ...
+
+    def is_pulsing(self) -> bool:
+        """Return whether a pulse has begun whose time is not over."""
+        ...
+
+    async def end_pulses(self) -> None:
+        """End all pulses now and begin no more, because the link will stop. The caller limits the wait."""
+        ...
