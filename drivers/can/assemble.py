@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -17,6 +17,9 @@ from drivers.can.models import CanDevice, CanLink, CanTag
 from drivers.can.protocol import CompiledProtocol, CompileProtocol, ProtocolDevice
 from drivers.can.signals.address import BitField, NamedSignal
 from drivers.can.signals.lookup import message_named, named_signal
+from drivers.can.signals.outgoing import declarations_of
+from drivers.can.signals.plan import MessagePlan
+from drivers.can.signals.send_checks import declaration_problems, first_command_problem
 from drivers.can.signals.tag_warnings import HasMessages, tag_warnings
 from gateway.config.scalars import choice
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
@@ -75,12 +78,13 @@ def compile_link(
             Layout(device=device.name, scan=name, points=points, attributes=device.attributes)
             for name, points in classes.items()
         ]
+        if J1939 not in columns and any(declarations_of([device])):
+            columns.setdefault(SIGNALS, [])
         full_layout = Layout(device=device.name, scan="", points=[tag.point for tag in device.tags.values()])
         for protocol, protocol_columns in columns.items():
             parts.setdefault(protocol, []).append(
                 ProtocolDevice(device, full_layout, tuple(protocol_columns), periods_ns)
             )
-        problems += _write_problems(link, device)
     protocols: dict[str, CompiledProtocol] = {}
     for name, found_devices in parts.items():
         compile_protocol = find(name)
@@ -91,6 +95,9 @@ def compile_link(
             continue
         protocols[name] = compile_protocol(link, found_devices, database)
         problems += protocols[name].problems
+    plans = [plan for part in protocols.values() if isinstance(part, HasMessages) for plan in part.messages]
+    problems += _send_problems(link, devices, plans)
+    warnings, sendable = _check_messages(link, devices, plans)
     return LinkParts(
         link,
         tuple(devices),
@@ -99,25 +106,37 @@ def compile_link(
         tags,
         periods_ns,
         tuple(problems),
-        warnings=tuple(map(str, [*database.problems, *_warnings(link, devices, protocols)])),
+        warnings=tuple(map(str, [*database.problems, *warnings])),
         database=database,
+        sendable=sendable,
     )
 
 
-def _warnings(
-    link: LinkSpec, devices: Sequence[DeviceSpec], protocols: Mapping[str, CompiledProtocol]
-) -> list[Problem]:
+def _check_messages(
+    link: LinkSpec, devices: Sequence[DeviceSpec], plans: Sequence[MessagePlan]
+) -> tuple[list[Problem], tuple[str, ...]]:
+    """Return the warnings about the messages, and the names of those that are ready to be sent."""
     assert isinstance(link.model, CanLink)
     specs = {device.name: device for device in devices}
-    plans = [
-        plan
-        for protocol in protocols.values()
-        if isinstance(protocol, HasMessages)
-        for plan in protocol.messages
-    ]
-    return [
-        warning for plan in plans for warning in tag_warnings(plan, specs[plan.device], is_fd=link.model.fd)
-    ]
+    warnings: list[Problem] = []
+    sendable = dict.fromkeys(str(plan.message) for plan in plans if plan.is_sent)
+    for plan in plans:
+        warnings += tag_warnings(plan, specs[plan.device], is_fd=link.model.fd)
+        if (problem := first_command_problem(plan, specs[plan.device])) is not None:
+            warnings.append(problem)
+            sendable.pop(str(plan.message), None)
+    return warnings, tuple(sendable)
+
+
+def _send_problems(
+    link: LinkSpec, devices: Sequence[DeviceSpec], plans: Sequence[MessagePlan]
+) -> list[Problem]:
+    assert isinstance(link.model, CanLink)
+    repeated = {
+        (plan.device, tag) for plan in plans for tag, signal in plan.writable.items() if signal.repetition
+    }
+    problems = [problem for device in devices for problem in _write_problems(link, device, repeated)]
+    return [*problems, *declaration_problems(link.model, devices, plans)]
 
 
 def protocol_of(link: LinkSpec, device: DeviceSpec, tag: TagSpec, database: Database) -> str:
@@ -187,13 +206,17 @@ def _model_of(tag: TagSpec) -> CanTag:
     return tag.model
 
 
-def _write_problems(link: LinkSpec, device: DeviceSpec) -> list[Problem]:
+def _write_problems(
+    link: LinkSpec, device: DeviceSpec, repeated: Collection[tuple[str, str]]
+) -> list[Problem]:
     assert isinstance(link.model, CanLink)
     problems = []
     for tag in device.tags.values():
         write = _model_of(tag).write
         if write is None:
             continue
+        if write.has_for and write.every_ns is None and (device.name, tag.name) not in repeated:
+            problems.append(Problem((*tag.path, "write", "for"), "for without every", "every as well"))
         if link.model.listen_only:
             actual, expected = "a writable tag on a bus with listen_only", "no write, or no listen_only"
             problems.append(Problem((*tag.path, "write"), actual, expected))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Hashable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Final
@@ -19,6 +19,7 @@ from drivers.can.models import CanDevice, CanLink
 from drivers.can.protocol import NEVER_NS, BusProtocol, KeepsRawData, PollableProtocol, ProtocolHost
 from drivers.can.readings import DeviceReadings, ScannedTags
 from drivers.can.routing import FrameRouter
+from drivers.can.signals.sending import MessageSender, SendsMessages
 from drivers.can.transmitting import Transmitter
 from drivers.can.wire.frame import Frame
 from drivers.can.writable import Writable, writable_tags
@@ -65,6 +66,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         assert isinstance(model, CanLink)
         self._parts: Final = parts
         self._model: Final = model
+        self.bus_name: Final = (model.interface, model.channel)
         self._sink: Final = sink
         self._clock: Final = clock
         self.frames: Final = FrameLog(FrameFormatter(parts.known_messages))
@@ -120,6 +122,19 @@ class CanDriver(DeviceCommands[Writable, None]):
     def report_faults_to(self, alarms: ReportedAlarms) -> None:
         """Set the receiver of device faults. See `FaultReportingDriver.report_faults_to`."""
         self._reported = alarms
+
+    def inherit(self, previous: object) -> None:
+        """Keep the written values of a replaced driver of the same bus. See `InheritingDriver`."""
+        if isinstance(previous, CanDriver) and previous.bus_name == self.bus_name:
+            old_senders = previous.senders()
+            for key, sender in self.senders().items():
+                if key in old_senders:
+                    sender.inherit(old_senders[key])
+
+    def senders(self) -> Mapping[Hashable, MessageSender]:
+        """Return the senders of all protocols. See `SendsMessages`."""
+        sending = [protocol for protocol in self._protocols.values() if isinstance(protocol, SendsMessages)]
+        return {key: sender for protocol in sending for key, sender in protocol.senders().items()}
 
     async def run(self) -> None:
         """Keep the bus open and process frames until cancelled."""
@@ -377,10 +392,6 @@ class CanDriver(DeviceCommands[Writable, None]):
     def rounded(self, target: Writable, value: Value) -> Value:
         """Return `value` rounded to the target's resolution."""
         return target.round_value(value)
-
-    def waits(self, target: Writable) -> bool:
-        """Return whether a command may wait in a queue, which is true except for switches."""
-        return not target.is_switch
 
     # there are none
     async def operate(self, command: Command, target: Writable, selection: None) -> CommandResult | None:  # noqa: ARG002

@@ -33,6 +33,15 @@ class LinkPlan(msgspec.Struct, frozen=True):
     problems: tuple[Problem, ...] = ()
     warnings: tuple[str, ...] = ()  # errors in its databases, and tags that may not work as intended
     database: Database = Database()
+    sendable: tuple[str, ...] = ()  # messages that can be composed from the configuration alone
+
+    def remark(self) -> str:
+        """Return the note of `gateway check` on the messages that the gateway sends."""
+        return (
+            f"can send {', '.join(self.sendable)} with every signal within its limits"
+            if self.sendable
+            else ""
+        )
 
     def reports(self) -> str:
         """Return a description of the bus traffic for the planning report."""

@@ -136,8 +136,7 @@ class CanDevice(J1939DeviceKeys, CanopenKeys, SignalKeys, Device):
         4,
         ge=1,
         le=32,
-        description="Maximum number of commands in progress. Further commands wait, except those for "
-        "switches, which are rejected.",
+        description="Maximum number of commands in progress. Further commands wait.",
     )
 
     def station(self) -> str:
@@ -178,16 +177,19 @@ class CanWrite(Write):
         "10s",
         validate_default=True,
         alias="for",
-        description="With `every`: how long to repeat after the last command. Sending then stops, so that an "
-        "outdated value does not stay in effect.",
+        description="With `every`: how long to repeat the value after the last command, so that an outdated "
+        "value does not stay in effect. If only the message has `every`, the default is no limit.",
     )
+
+    @property
+    def has_for(self) -> bool:
+        """Whether the configuration sets `for`."""
+        return "for_ns" in self.model_fields_set
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.answer is not None and self.verify == "none":
             yield Problem(("answer",), "`answer` without `verify`", "verify: readback, or no `answer` key")
-        if self.every_ns is None and "for_ns" in self.model_fields_set:
-            yield Problem(("for",), "for without every", "every as well")
         if self.every_ns is not None and self.every_ns > self.for_ns:
             actual = f"every {duration_text(self.every_ns)} for {duration_text(self.for_ns)}"
             yield Problem(("every",), actual, "`every` no longer than `for`")

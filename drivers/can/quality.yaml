@@ -27,6 +27,9 @@ signals:
   nested, multiple and range multiplexers; reserved values; short frames: {status: done, proof: [tests/drivers/can/signals/test_signals_decoding.py]}
   missing messages, repeated frames, bits without a database: {status: done, proof: [tests/drivers/can/signals/test_signals_protocol.py]}
   commands as complete frames, sent once or repeated until they expire: {status: done, proof: [tests/drivers/can/signals/test_signals_encoding.py, tests/drivers/can/signals/test_signals_protocol.py]}
+  declared outgoing messages, start values within limits, written values across a reload: {status: done, proof: [tests/drivers/can/test_can_outgoing.py, tests/drivers/can/test_can_reload.py]}
+  start values compared with the limits of a tag that has expr or convert: {status: todo, why: "these limits are in another unit than the signal, so only the database's range is checked"}
+  several values of one command in a single frame: {status: todo, why: "each value is sent in a frame of its own, in order"}
   counters and checksums, SAE J1850 and AUTOSAR E2E 1 and 2: {status: done, how: "tested with frames from another implementation", proof: [tests/drivers/can/signals/test_signals_protection.py]}
   messages without a declared cycle time are detected as missing if periodic, and stay good if sent on change: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
   a message that stops before its cycle time is learned: {status: todo, why: "it looks like a message that is sent on change, so it stays good with its old timestamp; set `cycle` to avoid this"}

@@ -25,7 +25,6 @@ class Writable(msgspec.Struct, frozen=True, eq=False):
     readings: DeviceReadings
     device: str
     tag: str
-    is_switch: bool
     shown_in: int  # the column that reads back the written value
     read_back_ns: int  # read-back timeout; 0 for no read-back
     steps: tuple[float, float]  # scale and offset with which the value is encoded
@@ -77,7 +76,6 @@ def writable_tags(
                     readings[device.name],
                     device.name,
                     tag.name,
-                    tag.model.is_switch,
                     columns[write.answer or tag.name],
                     write.within_ns if write.verify == "readback" else 0,
                     _scale_and_offset(parts.database, tag),

@@ -104,6 +104,7 @@ class J1939Bus:
             clock=host.clock,
             put=self._send_frames,
         )
+        self.senders: Final = self._commands.senders
         self._renewed_ns = NEVER_NS  # when unchanged messages are next processed again
 
     # Frames

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from drivers.can.j1939.address import ClearAddress
@@ -67,11 +67,22 @@ class Commands:
             self._clears[name, tag] = clear_address
         for plan, reader in zip(station.plan.messages, station.readers, strict=True):
             if plan.writable:
-                protection = None if plan.protection is None else plan.protection.make(plan.message)
-                target = _Target(station, plan, MessageSender(plan.message, reader, protection))
+                target = _Target(station, plan, plan.make_sender(reader))
                 self._targets.append(target)
                 for tag, writable in plan.writable.items():
                     self._writable[name, tag] = target, writable
+
+    def senders(self) -> Mapping[Hashable, MessageSender]:
+        """Return the senders by device address or NAME, PGN and destination. See `SendsMessages`."""
+        return {
+            (
+                station.plan.model.source,
+                repr(station.plan.model.name),
+                plan.message.pgn,
+                plan.destination,
+            ): sender
+            for station, plan, sender in self._targets
+        }
 
     def rejection_reason(self, device: str, tag: str, value: Value) -> str:
         """Return why the value cannot be written to the tag, or an empty string if it can."""

@@ -11,9 +11,14 @@ import math
 import struct
 from collections.abc import Collection, Mapping, Sequence
 from fractions import Fraction
+from functools import reduce
+from operator import or_
 from types import MappingProxyType
 from typing import Final, Literal
 
+import msgspec
+
+from drivers.can.database.checks import bit_mask
 from drivers.can.database.model import Message, Signal
 from drivers.can.signals.expressions import FLOAT_CODES
 from drivers.can.signals.multiplexing import multiplexers_above, raw_number
@@ -22,6 +27,44 @@ from gateway.config.scalars import format_choices, format_value
 from gateway.core.point import Value, ValueType
 
 _UNUSED_J1939: Final = b"\xff"  # SAE J1939-71, 5.1.4: unused bits are sent as "not available"
+_WHOLE_FRAME: Final = (1 << 64) - 1  # the bits of a classic frame of the greatest length
+
+
+class StartValues(msgspec.Struct, frozen=True, kw_only=True):
+    """The configuration's rules for the parts of a message that no command has set."""
+
+    raws: Mapping[str, int] = {}  # initial raw values by signal name, instead of those in the database
+    data: bytes | None = None  # the frame on which signals are set; None if no length is declared
+    limits: Mapping[str, tuple[float, float]] = {}  # limits of writable tags, by signal name
+
+    def describe_excess(self, message: Message, signal: Signal, raw: int) -> str:
+        """Describe a raw value that is outside the signal's or its tag's limits, or return ""."""
+        ones = (1 << signal.length) - 1
+        bits = raw & ones
+        if message.is_j1939 and bits == ones:
+            return ""
+        if signal.is_float:
+            (number,) = struct.unpack(
+                f"<{FLOAT_CODES[signal.length]}", bits.to_bytes(signal.length // 8, "little")
+            )
+        else:
+            number = bits - ones - 1 if signal.is_signed and bits > ones >> 1 else bits
+        value = number * signal.scale + signal.offset
+        slack = abs(value) * 1e-6 if signal.is_float else abs(signal.scale) / 2
+        low = -math.inf if signal.low is None else signal.low
+        high = math.inf if signal.high is None else signal.high
+        if low >= high or low - slack <= value <= high + slack:
+            low, high = self.limits.get(signal.name, (-math.inf, math.inf))
+        elif number in dict(signal.labels):  # a named code, such as "no request"
+            return ""
+        if low - slack <= value <= high + slack:
+            return ""
+        unit = f" {signal.unit}" if signal.unit else ""
+        limit = f"below {low:g}" if value < low else f"above {high:g}"
+        return f"{value:g}{unit} for {signal.name}, which is {limit}{unit}"
+
+
+UNDECLARED: Final = StartValues()
 
 
 def compose(
@@ -48,41 +91,61 @@ def compose_raw(
     kept: Mapping[str, int] = MappingProxyType({}),
     lapsed: Collection[str] = (),
     made_later: Collection[str] = (),
+    starts: StartValues = UNDECLARED,
+    page_of: str = "",
 ) -> bytes:
     """Return the complete frame data with these raw values, setting multiplexers as the signals require.
 
     Every other signal is taken from `kept` (values written earlier), or else from the first of `frames`
     (newest first) that contains it, unless it is in `lapsed`. Failing that, it gets its start value, or "not
     available" on J1939. Signals in `made_later`, such as a counter or checksum, are left to the caller.
+    `page_of` names a signal that the multiplexers must select if `raws` is empty.
 
-    Raises ValueError with a user-facing message if the value of a signal is unknown.
+    Raises ValueError with a user-facing message if the value of a signal is unknown or outside its limits.
     """
     raws, last = dict(raws), frames[0] if frames else None
-    for name in [*raws]:
+    for name in [page_of] if page_of else [*raws]:
         _select(message, name, raws, last, kept)
-    if last is None and message.is_partial:
-        raise ValueError(f"found no frame of {message} yet, expected one first: its other bits are unknown")
+    if (
+        last is None
+        and message.is_partial
+        and starts.data is None
+        and _bits_of(message, raws) != _WHOLE_FRAME
+    ):
+        raise ValueError(
+            f"found no frame of {message} yet, expected one first, or its `length` in the device's "
+            "`messages`: its other bits are unknown"
+        )
     filler = _UNUSED_J1939 if message.is_j1939 else b"\0"
-    data = bytearray((last or b"").ljust(message.length, filler))
+    data = bytearray((last or b"") + (starts.data or b"")[len(last or b"") :]).ljust(message.length, filler)
     for name in raws:
         if message.by_name[name].end > len(data):
             raise ValueError(f"found {name} outside the {len(data)} bytes of {message}, expected it inside")
     values = {name: raw for name, raw in kept.items() if name not in raws} | raws
     _put_all(message, values, raws, data)
+    given_bits = _bits_of(
+        message, [name for name in values if name in raws or not message.by_name[name].selection]
+    )
     for signal in sorted(message.signals, key=lambda each: not each.is_multiplexer):
         if signal.name in values or signal.name in made_later or not is_present(message, signal, data):
             continue
+        if not bit_mask(signal) & ~given_bits:
+            continue
         if signal.name in lapsed:
-            put_raw(signal, _start_value(message, signal, has_lapsed=True), data)
+            put_raw(signal, _start_value(message, signal, starts, has_lapsed=True), data)
         elif last is None or not is_present(message, signal, last):
             previous = next(
                 (raw_bits(signal, frame) for frame in frames if is_present(message, signal, frame)), None
             )
-            put_raw(signal, _start_value(message, signal) if previous is None else previous, data)
+            put_raw(signal, _start_value(message, signal, starts) if previous is None else previous, data)
         if signal.is_multiplexer:
             _put_all(message, values, raws, data)
     _put_all(message, values, raws, data)  # repeated because signals may overlap
     return bytes(data)
+
+
+def _bits_of(message: Message, names: Collection[str]) -> int:
+    return reduce(or_, (bit_mask(message.by_name[name]) for name in names), 0)
 
 
 def _put_all(message: Message, values: Mapping[str, int], required: Collection[str], data: bytearray) -> None:
@@ -147,6 +210,8 @@ def encode(message: Message, signal: Signal, value: Value) -> int:
     Raises ValueError with a user-facing message if it does not fit.
     """
     name = signal.name
+    if isinstance(value, bytes) or (isinstance(value, str) and not signal.labels and not signal.length % 8):
+        return _encode_octets(signal, value)
     if isinstance(value, str):
         labelled = next((raw for raw, text in signal.labels if text == value), None)
         if labelled is None:
@@ -186,6 +251,18 @@ def encode(message: Message, signal: Signal, value: Value) -> int:
     return raw
 
 
+def _encode_octets(signal: Signal, value: bytes | str) -> int:
+    """Return the raw value of bytes in transmission order, or of Latin-1 text that is padded with zeros."""
+    size = signal.length // 8
+    try:
+        octets = value if isinstance(value, bytes) else value.encode("latin-1").ljust(size, b"\0")
+    except UnicodeEncodeError:
+        raise ValueError(f"found {format_value(value)} for {signal.name}, expected Latin-1 text") from None
+    if len(octets) != size:
+        raise ValueError(f"found a length of {len(octets)} for {signal.name}, expected {size}")
+    return int.from_bytes(octets, "big" if signal.is_big_endian else "little")
+
+
 def _check_range(signal: Signal, value: float) -> None:
     low = -math.inf if signal.low is None else signal.low
     high = math.inf if signal.high is None else signal.high
@@ -207,22 +284,32 @@ def can_be_unavailable(message: Message, signal: Signal) -> bool:
     return any(raw in span for span, _ in reserved_ranges(signal, is_j1939=True, pgn=message.pgn))
 
 
-def _start_value(message: Message, signal: Signal, *, has_lapsed: bool = False) -> int:
+def _database_start(message: Message, signal: Signal) -> int | None:
     start = signal.start_value
     if message.is_j1939 and (start is None or can_be_unavailable(message, signal)):
         return (1 << signal.length) - 1
     if start is not None and signal.is_float:
         return int.from_bytes(struct.pack(f"<{FLOAT_CODES[signal.length]}", start), "little")
+    return None if start is None else int(start)
+
+
+def _start_value(message: Message, signal: Signal, starts: StartValues, *, has_lapsed: bool = False) -> int:
+    start = starts.raws.get(signal.name, _database_start(message, signal))
     if start is not None:
-        return int(start)
+        if excess := starts.describe_excess(message, signal, start):
+            raise ValueError(
+                f"found the start value {excess}, expected a valid one under `initial` for {message} in "
+                "the device's `messages`"
+            )
+        return start
     if has_lapsed:
         raise ValueError(
             f"found no current value of {signal.name} in {message}, expected a new command for it first, or "
-            "a start value in the database: its last value is too old to resend"
+            "a value under `initial`: its last value is too old to resend"
         )
     raise ValueError(
-        f"found no frame of {message} yet and no start value of {signal.name}, expected one of them: the "
-        "other signals of the message are unknown"
+        f"found no frame of {message} yet and no start value of {signal.name}, expected its value under "
+        "`initial` in the device's `messages`"
     )
 
 

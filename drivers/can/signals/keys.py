@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import Annotated, Final, Literal, TypeAlias
 
@@ -9,7 +10,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config.model import Model
 from gateway.config.scalars import format_value
-from gateway.config.values import Text, fault
+from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import Problem
 
 DATA_IDS: Final = 16  # AUTOSAR E2E profile 2 has one data ID per counter value
@@ -42,9 +43,38 @@ _DATA_ID_SCHEMA: Final = {
 }
 
 
-class MessageKeys(Model):
-    """The counter, checksum and priority settings of one message."""
+def _frame_data(value: object) -> bytes:
+    if isinstance(value, bytes):
+        return value
+    if isinstance(value, str) and re.fullmatch(r" *(?:[0-9a-fA-F]{2} *){0,64}", value):
+        return bytes.fromhex(value)
+    raise fault(format_value(value), 'up to 64 hexadecimal bytes in quotes, such as "01 FF"')
 
+
+class MessageKeys(Model):
+    """The settings of one message: how it is protected, and how the gateway sends it."""
+
+    length: int | None = Field(
+        None,
+        ge=0,
+        le=64,
+        description="Length in bytes with which the gateway sends the message. Bits that belong to no "
+        "signal are 0, or 1 with J1939. Default: the length of `data`, or that in the database.",
+    )
+    data: Annotated[bytes, PlainValidator(_frame_data), WithJsonSchema({"type": "string"})] | None = Field(
+        None, description='Initial content of the whole message, as hexadecimal bytes: `"01 00 FF"`.'
+    )
+    initial: dict[Text, bool | int | float | str] = Field(
+        default_factory=dict,
+        description="Values of signals that no command has set, by signal or tag name: `{Current: 0}`. They "
+        "replace those of `data` and of the database.",
+    )
+    every_ns: Annotated[int, Duration("1ms", "1h")] | None = Field(
+        None,
+        alias="every",
+        description="Send the message at this interval: from the first command on if it has a writable tag, "
+        "and otherwise from the start.",
+    )
     counter: Text | None = Field(
         None,
         min_length=1,
@@ -79,7 +109,16 @@ class MessageKeys(Model):
         "the priority in the database, or 6.",
     )
 
+    @property
+    def is_outgoing(self) -> bool:
+        """Whether the keys declare the content or the period of a message that the gateway sends."""
+        return bool(self.initial) or (self.length, self.data, self.every_ns) != (None, None, None)
+
     def problems(self) -> Iterable[Problem]:
+        if self.data is not None and self.length is not None and len(self.data) != self.length:
+            yield Problem(
+                ("data",), f"data with a length of {len(self.data)}", f"{self.length}, as in length"
+            )
         if self.checksum is None:
             for key in ("profile", "data_id", "data_id_mode"):
                 if key in self.model_fields_set:
@@ -128,7 +167,7 @@ class SignalKeys(Model):
 
     messages: dict[Text, MessageKeys] = Field(
         default_factory=dict,
-        description="The device's messages that have a counter, checksum or priority, keyed by database "
+        description="Messages that the gateway sends, or that have a counter or checksum, keyed by database "
         "name, identifier or PGN (`pgn:0`): `{ACC_06: {counter: ACC_06_BZ, checksum: ACC_06_CRC}}`.",
     )
 

@@ -2,30 +2,36 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Final
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from drivers.can.database.model import Database, Message, Signal
 from drivers.can.missing import UNKNOWN_CYCLE_NS, Timing
-from drivers.can.models import CanDevice, CanTag
-from drivers.can.protocol import ProtocolDevice
-from drivers.can.signals.address import BitField, NamedSignal, parse_bits, parse_identifier
+from drivers.can.models import CanDevice, CanTag, CanWrite
+from drivers.can.protocol import NEVER_NS, ProtocolDevice
+from drivers.can.signals.address import BitField, NamedSignal, parse_bits
+from drivers.can.signals.encoding import UNDECLARED, StartValues
 from drivers.can.signals.framing import is_diagnostic, uses_fast_packets
 from drivers.can.signals.keys import MessageKeys
-from drivers.can.signals.lookup import find_signal, message_named, signal_named, type_mismatch, with_bits
+from drivers.can.signals.lookup import find_signal, signal_named, type_mismatch, with_bits
+from drivers.can.signals.outgoing import (
+    Declaration,
+    declarations_of,
+    message_of_key,
+    plan_start_values,
+    with_declared,
+)
 from drivers.can.signals.protection import NIBBLE_PROFILES, Protection
-from drivers.can.signals.reading import TagSignal
-from drivers.can.signals.sending import Repetition, WritableSignal
+from drivers.can.signals.reading import MessageReader, TagSignal
+from drivers.can.signals.sending import MessageSender, Repetition, WritableSignal
 from gateway.config.scalars import choice
 from gateway.config.site import DeviceSpec, TagSpec
 from gateway.core.errors import Problem
 
 _OCTET, _NIBBLE = 8, 4
-_PGN: Final = re.compile(r"pgn\s*:\s*(?:0x([0-9a-f]{1,5})|([0-9]{1,6}))", re.IGNORECASE)
 
 
 class ProtectionPlan(msgspec.Struct, frozen=True):
@@ -54,6 +60,26 @@ class MessagePlan(msgspec.Struct, frozen=True, kw_only=True):
     priority: int | None = None  # J1939: priority for sending commands
     destination: int | None = None  # J1939: accept only frames to this address
     other_destinations: frozenset[int] = frozenset()  # J1939: destinations of other messages
+    declaration: Declaration | None = None
+    starts: StartValues = UNDECLARED
+    is_unsolicited: bool = False  # it has a period and no writable tag, so it is sent without a command
+
+    @property
+    def is_sent(self) -> bool:
+        """Whether the gateway sends this message."""
+        return bool(self.writable) or self.is_unsolicited
+
+    def make_sender(self, reader: MessageReader) -> MessageSender:
+        """Create the sender of this message."""
+        sender = MessageSender(
+            self.message,
+            None if self.protection is None else self.protection.make(self.message),
+            starts=self.starts,
+            period_ns=_period_ns(self.declaration),
+            is_unsolicited=self.is_unsolicited,
+        )
+        sender.add_device(reader, self.writable.values())
+        return sender
 
 
 def signal_address(tag: TagSpec) -> NamedSignal | BitField:
@@ -72,12 +98,15 @@ def plan_messages(
 
     `find` returns the signal address of a tag.
     """
-    plans: list[MessagePlan] = []
     problems: list[Problem] = []
     addresses = [find(tag) for device in devices for tag, _ in _tags(device)]
     database = with_bits(database, [address for address in addresses if isinstance(address, BitField)])
+    declarations = [*declarations_of(device.spec for device in devices)]
+    database = with_declared(database, declarations)
+    by_message: dict[tuple[str, str, int | None], list[tuple[TagSpec, TagSignal]]] = {}
+    by_frame: dict[_FrameKey, list[tuple[TagSpec, Signal]]] = {}
+    protections: dict[str, dict[str, ProtectionPlan]] = {}
     for device in devices:
-        by_message: dict[tuple[str, int | None], list[tuple[TagSpec, TagSignal]]] = {}
         for tag, column in _tags(device):
             model = _model(tag)
             resolved = find_signal(database, find(tag))
@@ -91,13 +120,73 @@ def plan_messages(
                 problems.append(Problem((*tag.path, "type"), *mismatch))
                 continue
             entry = tag, TagSignal(column, _as_configured(signal, message, model), model.value_type())
-            by_message.setdefault((message.name, model.destination), []).append(entry)
-        protections = _protections(device.spec, database, problems)
-        plans += [
-            _message_plan(device.spec.name, database.by_name[name], entries, protections.get(name))
-            for (name, _), entries in by_message.items()
-        ]
+            by_message.setdefault((device.spec.name, message.name, model.destination), []).append(entry)
+            by_frame.setdefault(_frame_key(device.spec.name, message), []).append((tag, signal))
+        protections[device.spec.name] = _protections(device.spec, database, problems)
+    declared = _by_frame(declarations, database, problems)
+    unsolicited = set()
+    for key, entry_keys in declared.items():
+        is_plain = find is signal_address and not database.by_name[key.message].is_j1939
+        if (
+            is_plain
+            and _period_ns(entry_keys)
+            and not any(tag.point.writable for tag, _ in by_frame.get(key, ()))
+        ):
+            unsolicited.add((entry_keys.device, key.message))
+            by_message.setdefault((entry_keys.device, key.message, None), [])
+    starts = {
+        key: plan_start_values(
+            database.by_name[key.message], by_frame.get(key, ()), declared.get(key), problems
+        )
+        for key in dict.fromkeys([*by_frame, *declared])
+    }
+    plans = []
+    for (device_name, name, _), entries in by_message.items():
+        key = _frame_key(device_name, database.by_name[name])
+        plan = _message_plan(
+            device_name,
+            database.by_name[name],
+            entries,
+            protections[device_name].get(name),
+            declared.get(key),
+        )
+        plans.append(replace(plan, starts=starts[key], is_unsolicited=(device_name, name) in unsolicited))
     return plans, problems
+
+
+class _FrameKey(NamedTuple):
+    """The identity of an outgoing frame. Devices share a plain message, but each gets its own with J1939."""
+
+    message: str
+    device: str
+
+
+def _frame_key(device: str, message: Message) -> _FrameKey:
+    return _FrameKey(message.name, device if message.is_j1939 else "")
+
+
+def _by_frame(
+    declarations: Sequence[Declaration], database: Database, problems: list[Problem]
+) -> dict[_FrameKey, Declaration]:
+    """Return the declarations of known messages, and append an error to `problems` for each duplicate."""
+    declared: dict[_FrameKey, Declaration] = {}
+    for declaration in declarations:
+        if (message := message_of_key(database, declaration.key)) is not None:
+            first = declared.setdefault(_frame_key(declaration.device, message), declaration)
+            if first is not declaration:
+                found = f"{message}, which {first.device} already declares"
+                problems.append(Problem(declaration.path, found, "one declaration of an outgoing message"))
+    return declared
+
+
+def _period_ns(declaration: Declaration | None) -> int:
+    return 0 if declaration is None else declaration.keys.every_ns or 0
+
+
+def _repetition(write: CanWrite, period_ns: int) -> Repetition | None:
+    if write.every_ns is not None:
+        return Repetition(write.every_ns, write.for_ns)
+    return Repetition(period_ns, write.for_ns if write.has_for else NEVER_NS) if period_ns else None
 
 
 def _as_configured(signal: Signal, message: Message, model: CanTag) -> Signal:
@@ -123,13 +212,14 @@ def _message_plan(
     message: Message,
     entries: Sequence[tuple[TagSpec, TagSignal]],
     protection: ProtectionPlan | None,
+    declaration: Declaration | None,
 ) -> MessagePlan:
     writable = {}
     same_message_tags = {None, *(tag.name for tag, _ in entries)}
     for tag, tag_signal in entries:
         write = _model(tag).write
         if write is not None:
-            repetition = None if write.every_ns is None else Repetition(write.every_ns, write.for_ns)
+            repetition = _repetition(write, _period_ns(declaration))
             # The gateway's own frame must not count as the device's readback.
             shows_sent_value = write.verify == "none" or write.answer not in same_message_tags
             writable[tag.name] = WritableSignal(tag_signal.signal, repetition, shows_sent_value)
@@ -147,7 +237,8 @@ def _message_plan(
         else None,
         is_fast_packet=any(configured) if configured else uses_fast_packets(message),
         priority=None if protection is None else protection.keys.priority,
-        destination=models[0].destination,
+        destination=models[0].destination if models else None,
+        declaration=declaration,
     )
 
 
@@ -170,7 +261,7 @@ def _protections(
     plans = {}
     for name, keys in device.model.messages.items():
         path = (*device.path, "messages", name)
-        message = _message_of_key(database, name)
+        message = message_of_key(database, name)
         if message is None:
             problems.append(Problem(path, f"the message '{name}'", choice(name, database.by_name)))
             continue
@@ -192,16 +283,6 @@ def _protections(
             problems.append(Problem((*path, "priority"), f"a priority for {message}", "a J1939 message"))
         plans[message.name] = ProtectionPlan(keys, signals["counter"], checksum)
     return plans
-
-
-def _message_of_key(database: Database, key: str) -> Message | None:
-    """Return the message for a key of `messages`, which is a name, an identifier or a PGN."""
-    if match := _PGN.fullmatch(key.strip()):
-        return database.by_pgn.get(int(match[1], 16) if match[1] else int(match[2]))
-    identifier = parse_identifier(key)
-    return message_named(database, key) or database.by_identifier.get(
-        -1 if identifier is None else identifier
-    )
 
 
 def _checksum_error(checksum: Signal, keys: MessageKeys) -> str:

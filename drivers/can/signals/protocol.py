@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -84,9 +84,9 @@ class SignalsProtocol:
         self._framed: Final[set[int]] = set()  # identifiers whose frames are reassembled or filtered first
         self._renewed_ns = NEVER_NS
         self._signal_by_tag: Final[dict[tuple[str, str], tuple[MessageReader, Signal]]] = {}
-        self._senders: Final[list[MessageSender]] = []
+        self._senders: Final[dict[Hashable, MessageSender]] = {}  # by identifier
         self._writable: Final[dict[tuple[str, str], tuple[MessageSender, WritableSignal]]] = {}
-        for plan in plans:
+        for plan in sorted(plans, key=lambda plan: plan.protection is None):  # the first one makes the sender
             self._add(plan)
 
     def _add(self, plan: MessagePlan) -> None:
@@ -100,6 +100,10 @@ class SignalsProtocol:
             timing=plan.timing,
             protection=None if plan.protection is None else plan.protection.make(plan.message),
         )
+        if plan.is_sent:
+            self._add_sender(plan, reader)
+        if not plan.tags:
+            return
         for tag, signal in plan.signals.items():
             self._signal_by_tag[plan.device, tag] = reader, signal
         receive = reader.receive
@@ -111,12 +115,19 @@ class SignalsProtocol:
             self._framed.add(identifier)
         self._readers.setdefault(identifier, []).append(reader)
         self._receivers.setdefault(identifier, []).append(receive)
-        if plan.writable:
-            protection = None if plan.protection is None else plan.protection.make(plan.message)
-            sender = MessageSender(plan.message, reader, protection)
-            self._senders.append(sender)
-            for tag, writable in plan.writable.items():
-                self._writable[plan.device, tag] = sender, writable
+
+    def _add_sender(self, plan: MessagePlan, reader: MessageReader) -> None:
+        sender = self._senders.get(plan.message.identifier)
+        if sender is None:
+            sender = self._senders[plan.message.identifier] = plan.make_sender(reader)
+        else:
+            sender.add_device(reader, plan.writable.values())
+        for tag, writable in plan.writable.items():
+            self._writable[plan.device, tag] = sender, writable
+
+    def senders(self) -> Mapping[Hashable, MessageSender]:
+        """Return the senders by identifier. See `SendsMessages`."""
+        return self._senders
 
     def _device_changed(self, device: str, reason: str) -> None:
         if reason:
@@ -149,7 +160,7 @@ class SignalsProtocol:
     def deadline_ns(self) -> int | None:
         """Return the earliest time at which `on_deadline` must be called."""
         missing_ns = self._missing.deadline_ns()
-        next_ns = min([self._renewed_ns, *(sender.next_ns for sender in self._senders)])
+        next_ns = min([self._renewed_ns, *(sender.next_ns for sender in self._senders.values())])
         return next_ns if missing_ns is None else min(next_ns, missing_ns)
 
     def on_deadline(self, now_ns: int) -> None:
@@ -160,7 +171,7 @@ class SignalsProtocol:
                 for reader in readers:
                     reader.renew()
         self._missing.on_deadline(now_ns)
-        for sender in self._senders:
+        for sender in self._senders.values():
             if sender.next_ns <= now_ns:
                 wall_ns = self._host.clock.wall_ns()
                 for data in sender.data_to_resend(now_ns, wall_ns):

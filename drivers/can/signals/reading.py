@@ -80,6 +80,7 @@ class MessageReader:
         self.unknown_multiplexers = 0  # frames whose multiplexer value is not in the database
         self.dropped: Final = {"checksum": 0, "counter": 0, "length": 0}
         self._tags: Final = tuple(tags)
+        self._names: Final = frozenset(tag.signal.name for tag in tags)
         self._readings: Final = readings
         self._protection: Final = protection
         self._watched: Final[dict[Selection | None, WatchedMessage]] = {}
@@ -102,7 +103,7 @@ class MessageReader:
         self._shared_last = -1
         self._single_part: Final = (
             None
-            if any(tag.signal.selection for tag in tags)
+            if not tags or any(tag.signal.selection for tag in tags)
             else self._make_part(tuple(range(len(tags))), is_unknown=False)
         )
         # the latest frame is not enough
@@ -147,7 +148,7 @@ class MessageReader:
 
         Its other signals are not published.
         """
-        for name in signals:
+        for name in self._names.intersection(signals):
             if name not in self._sent:
                 tags = [tag for tag in self._tags if tag.signal.name == name]
                 decode = compile_present(
@@ -160,6 +161,8 @@ class MessageReader:
 
     def mark_stale(self, signal: str) -> None:
         """Mark a signal as stale when the gateway stops sending it, unless the device has sent it since."""
+        if signal not in self._names:
+            return
         watched = self._watched[self.message.by_name[signal].selection]
         columns = [tag.column for tag in self._tags if tag.signal.name == signal]
         self._readings.mark([column for column in columns if watched.shows_sent(column)], UNCERTAIN | STALE)

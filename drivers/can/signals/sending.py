@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager
-from typing import Final
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import Final, Protocol, runtime_checkable
 
 import msgspec
 
@@ -13,7 +13,15 @@ from drivers.can.bus.interface import UnconfirmedFrameError
 from drivers.can.database.checks import bit_mask
 from drivers.can.database.model import Message, Signal
 from drivers.can.protocol import NEVER_NS
-from drivers.can.signals.encoding import can_be_unavailable, compose_raw, encode, is_present, raw_bits
+from drivers.can.signals.encoding import (
+    StartValues,
+    can_be_unavailable,
+    compose_raw,
+    encode,
+    is_present,
+    put_raw,
+    raw_bits,
+)
 from drivers.can.signals.multiplexing import multiplexers_above, raw_number
 from drivers.can.signals.protection import Protection
 from drivers.can.signals.reading import MessageReader
@@ -54,18 +62,35 @@ class _SetPoint(msgspec.Struct, kw_only=True):
     wall_ns: int  # when it was sent
     sent_ns: int = 0  # when it was sent, on the monotonic clock
     is_shown: bool = False
-    every_ns: int = 0  # 0 if it is not repeated and does not expire
+    data: bytes = b""  # the frame of its command
+    every_ns: int = 0  # 0 if it is not repeated
     until_ns: int = NEVER_NS  # expiry time, on the monotonic clock
 
 
 class MessageSender:
     """A message that the gateway sends to a device, with its current set-points."""
 
-    def __init__(self, message: Message, reader: MessageReader, protection: Protection | None) -> None:
+    def __init__(
+        self,
+        message: Message,
+        protection: Protection | None,
+        *,
+        starts: StartValues,
+        period_ns: int,
+        is_unsolicited: bool,
+    ) -> None:
+        """With a `period_ns`, sending starts at the first command, or at once if `is_unsolicited`."""
         self.message: Final = message
         self.lock: Final = asyncio.Lock()  # each frame must include the previous command's value
-        self.next_ns = NEVER_NS  # monotonic time of the next repetition
-        self._reader: Final = reader
+        self.next_ns = 0 if is_unsolicited else NEVER_NS  # monotonic time of the next repetition
+        self._starts = starts
+        self._period_ns: Final = period_ns
+        self._is_unsolicited: Final = is_unsolicited
+        self._readers: Final[list[MessageReader]] = []
+        self._writables: Final[dict[str, WritableSignal]] = {}  # by signal name
+        self._running: Final[set[str]] = set()  # signals whose commands started the message's own period
+        self._untagged: Final[list[_SetPoint]] = []  # written bits that a reload left without a signal
+        self._is_inherited = False  # the tags do not show the values from before a reload yet
         self._protection: Final = protection
         self._set_points: Final[dict[str, _SetPoint]] = {}  # by signal name, newest last
         self._expired: Final[dict[str, int]] = {}  # wall-clock time at which each signal's set-point ended
@@ -74,6 +99,66 @@ class MessageSender:
         )  # signals whose last command has an unknown outcome
         self._is_sending = False
         self._repeated: list[bytes] | None = None  # cached data of the repeated frames
+
+    def add_device(self, reader: MessageReader, writables: Iterable[WritableSignal]) -> None:
+        """Add the tags that one device has in this message."""
+        self._readers.append(reader)
+        self._writables.update({writable.signal.name: writable for writable in writables})
+
+    def inherit(self, previous: MessageSender) -> None:
+        """Continue with the values of the sender that a reload replaced. Signals match by their bits.
+
+        A value is unknown if its bits are divided differently now, or if it is outside the new limits.
+        """
+        for point in (*previous._untagged, *previous._set_points.values()):
+            overlapping = self._overlapping(point.signal)
+            same = [signal for signal in overlapping if bit_mask(signal) == bit_mask(point.signal)]
+            for signal in same:
+                self._inherit_value(signal, point)
+            if not overlapping:
+                self._keep_untagged(point)
+            elif not same:
+                self._mark_unknown(overlapping, point.wall_ns)
+        for name in previous._unconfirmed_signals:
+            self._mark_unknown(self._overlapping(previous.message.by_name[name]), previous._expired[name])
+        for name in previous._running if self._period_ns else ():
+            self._running.update(signal.name for signal in self._overlapping(previous.message.by_name[name]))
+        self._is_inherited, self.next_ns = True, 0
+
+    def _inherit_value(self, signal: Signal, point: _SetPoint) -> None:
+        raw = (
+            raw_bits(signal, point.data) if signal.is_big_endian != point.signal.is_big_endian else point.raw
+        )
+        if self._starts.describe_excess(self.message, signal, raw):
+            self._mark_unknown([signal], point.wall_ns)
+            return
+        writable = self._writables.get(signal.name)
+        inherited = msgspec.structs.replace(point, signal=signal, raw=raw, every_ns=0)
+        inherited.is_shown = writable is not None and writable.is_shown
+        if point.every_ns and writable is not None and writable.repetition is not None:
+            inherited.every_ns = writable.repetition.every_ns
+            inherited.until_ns = min(point.until_ns, point.sent_ns + writable.repetition.for_ns)
+        self._store(inherited)
+
+    def _keep_untagged(self, point: _SetPoint) -> None:
+        """Keep the bits of a removed tag in the frame, unless they would have expired."""
+        data = bytearray(self._starts.data or b"")
+        if point.until_ns >= NEVER_NS and point.signal.selection is None and point.signal.end <= len(data):
+            put_raw(point.signal, point.raw, data)
+            self._starts = msgspec.structs.replace(self._starts, data=bytes(data))
+            self._untagged.append(point)
+
+    def _overlapping(self, old: Signal) -> list[Signal]:
+        return [
+            signal
+            for signal in self.message.signals
+            if bit_mask(signal) & bit_mask(old) and _page(signal) == _page(old)
+        ]
+
+    def _mark_unknown(self, signals: Iterable[Signal], wall_ns: int) -> None:
+        for signal in signals:
+            self._expired[signal.name] = wall_ns
+            self._unconfirmed_signals.add(signal.name)
 
     def compose(self, writable: WritableSignal, value: Value, *, now_ns: int, wall_ns: int) -> bytes:
         """Return the frame data that sets one signal. Raises ValueError with a user-facing message."""
@@ -87,7 +172,7 @@ class MessageSender:
             and not point.signal.is_multiplexer
             and can_be_unavailable(self.message, point.signal)
         ]
-        return self._data(writable.signal.name, encode(self.message, writable.signal, value), omitted=old)
+        return self._data({writable.signal.name: encode(self.message, writable.signal, value)}, omitted=old)
 
     def frame(self, data: bytes, wall_ns: int, identifier: int | None = None) -> Frame:
         """Return the frame with the next counter value and its checksum.
@@ -106,19 +191,24 @@ class MessageSender:
         signal, data, repetition = writable.signal, frame[1], writable.repetition
         for other in self._set_points.values():  # signals may overlap
             if bit_mask(other.signal) & bit_mask(signal) and is_present(self.message, other.signal, data):
-                other.raw = raw_bits(other.signal, data)
+                other.raw, other.data = raw_bits(other.signal, data), data
         for multiplexer in multiplexers_above(self.message, signal):
-            self._store(_SetPoint(signal=multiplexer, raw=raw_number(multiplexer, data), wall_ns=frame[2]))
-        point = _SetPoint(signal=signal, raw=raw_bits(signal, data), wall_ns=frame[2])
+            self._store(
+                _SetPoint(signal=multiplexer, raw=raw_number(multiplexer, data), wall_ns=frame[2], data=data)
+            )
+        point = _SetPoint(signal=signal, raw=raw_bits(signal, data), wall_ns=frame[2], data=data)
         point.sent_ns, point.is_shown = now_ns, writable.is_shown
         if repetition is not None:
             point.every_ns, point.until_ns = repetition.every_ns, now_ns + repetition.for_ns
         self._store(point)
+        if self._period_ns:
+            self._running.add(signal.name)
         if repetition is not None:
             self.next_ns = now_ns + self._interval_ns()
-        self._reader.renew()  # another sender's next frame overrides this value even if it is unchanged
+        for reader in self._readers:
+            reader.renew()  # another sender's next frame overrides this value even if it is unchanged
         if writable.is_shown:
-            self._reader.publish_sent(frame, [signal.name])
+            self._publish(frame, [signal.name])
 
     @contextmanager
     def sending(self, writable: WritableSignal, clock: Clock) -> Iterator[None]:
@@ -128,7 +218,7 @@ class MessageSender:
         self._is_sending = True
         try:
             yield
-        except UnconfirmedFrameError:
+        except (UnconfirmedFrameError, asyncio.CancelledError):
             self.mark_unconfirmed(writable, clock.wall_ns())
             raise
         finally:
@@ -142,10 +232,16 @@ class MessageSender:
     def data_to_resend(self, now_ns: int, wall_ns: int) -> list[bytes]:
         """Return the data to resend, one frame per multiplexer value and without expired values."""
         self._expire(now_ns, wall_ns)
+        if self._is_inherited:
+            self._is_inherited = False
+            for name, point in self._set_points.items():
+                if point.is_shown and not self._received_frames():
+                    self._publish((self.message.identifier, point.data, point.wall_ns), [name])
         if self._repeated is None or self._received_frames():
             self._repeated = self._compose_repeated(wall_ns)
         every_ns = self._interval_ns()
         if every_ns:
+            self.next_ns = self.next_ns or now_ns
             self.next_ns += every_ns * max(1, (now_ns - self.next_ns) // every_ns + 1)
         else:
             self.next_ns = NEVER_NS
@@ -158,10 +254,21 @@ class MessageSender:
             for name, point in self._set_points.items()
             if point.is_shown and is_present(self.message, point.signal, frame[1])
         ]
-        self._reader.publish_sent(frame, names)
+        self._publish(frame, names)
+
+    def _publish(self, frame: Frame, names: Collection[str]) -> None:
+        for reader in self._readers:
+            reader.publish_sent(frame, names)
+
+    def _mark_stale(self, point: _SetPoint) -> None:
+        for reader in self._readers if point.is_shown else ():
+            reader.mark_stale(point.signal.name)
 
     def _interval_ns(self) -> int:
-        return min([point.every_ns for point in self._set_points.values() if point.every_ns], default=0)
+        intervals = [point.every_ns for point in self._set_points.values() if point.every_ns]
+        if self._running or self._is_unsolicited:
+            intervals.append(self._period_ns)
+        return min(intervals, default=0)
 
     def _store(self, point: _SetPoint) -> None:
         name = point.signal.name
@@ -182,17 +289,23 @@ class MessageSender:
             if point.signal.selection == signal.selection and bit_mask(point.signal) & bit_mask(signal):
                 del self._set_points[name]
                 self._expired[name] = wall_ns
-                if point.is_shown:
-                    self._reader.mark_stale(name)
+                self._mark_stale(point)
 
     def _compose_repeated(self, wall_ns: int) -> list[bytes]:
         frames: list[bytes] = []
         for name, point in [*self._set_points.items()]:
             if point.every_ns and not any(is_present(self.message, point.signal, data) for data in frames):
                 try:
-                    frames.append(self._data(name, point.raw))
+                    frames.append(self._data({name: point.raw}))
                 except ValueError:  # another signal expired and has no start value: the tag goes stale
-                    self._end(point.signal, wall_ns)
+                    if self._period_ns:
+                        self._mark_stale(point)
+                    else:
+                        self._end(point.signal, wall_ns)
+        for name in sorted(self._running) or ([""] if self._is_unsolicited else []):
+            if not any(is_present(self.message, self.message.by_name[name], data) for data in frames):
+                with suppress(ValueError):  # a value is unknown; its tag is stale until the next command
+                    frames.append(self._data({}, page_of=name))
         return frames
 
     def _received_frames(self) -> list[Frame]:
@@ -203,9 +316,13 @@ class MessageSender:
         """
         if self.message.is_j1939:
             return []
-        return sorted(self._reader.last_frames(), key=_frame_time, reverse=True)
+        return sorted(
+            [frame for reader in self._readers for frame in reader.last_frames()],
+            key=_frame_time,
+            reverse=True,
+        )
 
-    def _data(self, name: str, raw: int, omitted: Collection[str] = ()) -> bytes:
+    def _data(self, raws: Mapping[str, int], omitted: Collection[str] = (), page_of: str = "") -> bytes:
         message, received = self.message, self._received_frames()
         current: dict[str, int] = {}
         lapsed: set[str] = set()
@@ -215,21 +332,41 @@ class MessageSender:
             if point is not None and (point.every_ns or point.wall_ns >= seen_ns):
                 current[signal.name] = point.raw
             elif self._expired.get(signal.name, -2) >= seen_ns or (
-                seen_ns >= 0 and self._reader.is_overdue(signal)
+                seen_ns >= 0 and all(reader.is_overdue(signal) for reader in self._readers)
             ):
                 lapsed.add(signal.name)
         protection_signals = () if self._protection is None else self._protection.signals
         frames = [data for _, data, _ in received]
         data = compose_raw(
-            message, {name: raw}, frames, kept=current, lapsed=lapsed, made_later=protection_signals
+            message,
+            raws,
+            frames,
+            kept=current,
+            lapsed=lapsed,
+            made_later=protection_signals,
+            starts=self._starts,
+            page_of=page_of,
         )
-        for other in (lapsed & self._unconfirmed_signals) - {name}:
+        for other in (lapsed & self._unconfirmed_signals) - raws.keys():
             if not message.is_j1939 and is_present(message, message.by_name[other], data):
                 raise ValueError(
-                    f"found {other} in {message}, whose last command has an unknown outcome, expected a new "
-                    "command for it first"
+                    f"found {other} in {message}, whose last command has an unknown outcome or no longer "
+                    "fits the configuration, expected a new command for it first"
                 )
         return data
+
+
+@runtime_checkable
+class SendsMessages(Protocol):
+    """A bus protocol whose written values survive a reload."""
+
+    def senders(self) -> Mapping[Hashable, MessageSender]:
+        """Return the senders, keyed by their address on the bus, which a rename does not change."""
+        ...
+
+
+def _page(signal: Signal) -> tuple[range, ...]:
+    return () if signal.selection is None else signal.selection.ranges
 
 
 def _frame_time(frame: Frame) -> int:

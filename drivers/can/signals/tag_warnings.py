@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Protocol, runtime_checkable
 
+from drivers.can.models import CanTag
 from drivers.can.signals.expressions import exceeds_float
 from drivers.can.signals.framing import is_ambiguous, is_diagnostic
 from drivers.can.signals.plan import MessagePlan
@@ -34,6 +35,11 @@ def tag_warnings(plan: MessagePlan, device: DeviceSpec, *, is_fd: bool) -> Itera
         if not is_fd and (message.is_fd or is_long):
             found = f"the CAN FD message {message} on a link without CAN FD"
             yield Problem(path, found, "`fd: true` on the link")
+        model = device.tags[name].model
+        if isinstance(model, CanTag) and model.request_ns is not None and not message.is_j1939:
+            found = f"request for {message}, where it has no effect because it is not a J1939 message"
+            expected = "a request frame with `data` and `every` in the device's `messages`"
+            yield Problem((*device.tags[name].path, "request"), found, expected)
         if states := hidden_states(tag.signal, tag.kind):
             found = (
                 f"{', '.join(map(repr, states))} outside the range of {tag.signal.name}, which makes "

@@ -77,3 +77,36 @@ def test_only_changed_link_is_restarted(tmp_path: Path) -> None:
     assert unit is first  # only the other bus has a new unit
     assert scale is not first  # the database has changed
     assert bitrate is not scale
+
+
+RELAYS = """\
+version: 1
+gateway: {name: g1}
+http: {listen: "127.0.0.1:0"}
+links: {boat: {driver: can, interface: virtual, channel: relays}}
+devices:
+  pump: {link: boat, messages: {"0x201": {data: "00"}}, tags: {run: {at: "0x201:0|4@1+", write: {}}}}
+  light: {link: boat, tags: {run: {at: "0x201:4|4@1+", write: {}}}}
+"""
+
+
+def test_devices_that_share_a_frame_keep_their_values_when_the_link_is_renamed(tmp_path: Path) -> None:
+    config = tmp_path / "gateway.yaml"
+    config.write_text(RELAYS)
+
+    async def main() -> None:
+        gateway = runtime.Gateway(config, state=tmp_path / "state", clock=SystemClock())
+        task = asyncio.get_running_loop().create_task(gateway.run(load(config, kinds())))
+        await until(lambda: gateway.is_started and not gateway.links.offline_reason("pump"))
+        await gateway._core.commands.command("pump", "run", 1.0, issuer="test")
+        config.write_text(RELAYS.replace("boat", "ship"))
+        gateway._reloader.request()
+        await until(lambda: "ship" in gateway.links.running and not gateway.links.offline_reason("light"))
+        await until(lambda: gateway.hub.image.find("pump", "run").value == 1)
+        await gateway._core.commands.command("light", "run", 2.0, issuer="test")
+        gateway._stop.set()
+        await task
+
+    with can.Bus(interface="virtual", channel="relays") as peer:
+        asyncio.run(main())
+        assert [frame.data.hex() for frame in iter(partial(peer.recv, 0), None)] == ["01", "21"]
