@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 from decimal import Decimal
-from typing import Final
+from fractions import Fraction
+from typing import Final, Protocol
 
 import msgspec
 
 from gateway.core import quality as q
-from gateway.core.command import SET, Action, Operation
+from gateway.core.command import SET, Action, Operation, RefusalCause
 from gateway.core.errors import PathPart, Problem
 from gateway.core.float32 import SINGLE_OVER, as_singles, shortest_singles
 from gateway.core.point import NUMBER_TYPES, Value, ValueType
@@ -38,6 +39,18 @@ class ConversionError(ValueError):
     """A command has no exact meaning for its target. The message has the form "found X, expected Y"."""
 
 
+class Curve(Protocol):
+    """An exact, monotonic scale. Both methods raise ValueError for a number outside its range."""
+
+    def forward(self, raw: Fraction) -> Fraction:
+        """Return the point's value for a number on the wire."""
+        ...
+
+    def inverse(self, value: Fraction) -> Fraction:
+        """Return the number on the wire for a value of the point, before rounding."""
+        ...
+
+
 class WireForm(msgspec.Struct, frozen=True, kw_only=True):
     """The form of a value on the other side: a served type, or the target of a bridge."""
 
@@ -45,6 +58,7 @@ class WireForm(msgspec.Struct, frozen=True, kw_only=True):
     type: ValueType
     scale: float = 1.0  # value of one unit on the wire, in the point's unit
     offset: float = 0.0  # value of zero on the wire
+    curve: Curve | None = None  # instead of `scale` and `offset`; halves are rounded away from zero
     is_single: bool = False  # a float of 32 bits
     has_codes: bool = False  # a number without a kind, which carries the codes of double points and steps
     is_strict: bool = False  # a switch that shows only the numbers 0 and 1; otherwise all but 0 are on
@@ -63,10 +77,20 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
 
     def keeps_values(self) -> bool:
         """Return whether a caller may skip `to_wire`, if its encoder rounds and checks numbers itself."""
-        wire, kind = self.wire, self.point.kind
-        if wire.scale != 1 or wire.offset or wire.full_scale is not None:
-            return False
-        return kind is wire.kind if wire.kind in _TWO_STATES else not wire.is_unsigned
+        return self.divisor() == 1
+
+    def divisor(self) -> float | None:
+        """Return the number by which a caller may divide instead of calling `to_wire`, if there is one.
+
+        This is the fast path for encoders that round and check numbers themselves. With `full_scale`, the
+        quotient is the fraction.
+        """
+        wire = self.wire
+        if wire.curve is not None:
+            return None
+        if wire.kind in _TWO_STATES:
+            return 1.0 if self.point.kind is wire.kind else None
+        return None if wire.offset or wire.is_unsigned else wire.scale * (wire.full_scale or 1)
 
     def stopped(
         self, name: str, path: tuple[PathPart, ...], *, reads: bool, writes: bool
@@ -109,12 +133,11 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
             return value, quality
         if self.wire.kind in _TWO_STATES:
             return self._state_to_wire(value, quality)
-        if self.wire.is_unsigned and value < 0:
-            if self.point.kind is not PointKind.COUNTER:
-                return None, q.worst(quality, _DOES_NOT_FIT)
+        is_unsigned = self.wire.is_unsigned
+        if is_unsigned and value < 0 < self.wire.scale and self.point.kind is PointKind.COUNTER:
             value %= _COUNTER_MODULUS
         number = self._number_to_wire(value)
-        if not math.isfinite(number):
+        if not math.isfinite(number) or (is_unsigned and number < 0):
             return None, q.worst(quality, _DOES_NOT_FIT)
         return number, quality
 
@@ -130,6 +153,10 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
             if self.point.type is ValueType.BOOL:
                 return action.operation is Operation.RAISE
             return float(code) if self.point.type is ValueType.FLOAT else code
+        if self.wire.kind is PointKind.STEP:
+            if (operation := step_operation(value)) is None:
+                raise ConversionError(f"found the step {value!r}, expected 1 (lower) or 2 (raise)")
+            return self.from_wire(value, Action(operation))
         if not isinstance(value, int | float) or self.point.type not in _NUMERIC:
             return value
         if self.wire.kind in _TWO_STATES:
@@ -140,6 +167,10 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
         """Return the action that goes with the result of `from_wire`."""
         is_code = self.takes_codes and action.operation in STEP_CODES
         return SET if is_code and self.point.command_kind is not PointKind.STEP else action
+
+    def refusal_cause(self) -> RefusalCause:
+        """Return the cause under which a `ConversionError` of this conversion is audited."""
+        return RefusalCause.OPERATION if self.write_problem() else RefusalCause.VALUE
 
     def _state_to_wire(self, value: float, quality: Quality) -> tuple[Value, Quality]:
         if self.read_problem():
@@ -176,6 +207,8 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
 
     def _number_to_wire(self, value: float) -> float:
         wire = self.wire
+        if wire.curve is not None:
+            return _curve_to_wire(wire.curve, value, wire.type)
         number = value if wire.scale == 1 and not wire.offset else (value - wire.offset) / wire.scale
         if wire.type is not ValueType.INT or not math.isfinite(number):
             return float(number)
@@ -189,7 +222,9 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
             raise ConversionError(f"found {raw}, expected a finite number")
         is_exact = not wire.is_single or (self.point.type is ValueType.INT and raw == int(raw))
         number = raw if is_exact else shortest_singles(as_singles([raw]))[0]
-        if wire.scale != 1 or wire.offset:  # in decimal, so that 95 * 0.01 is 0.95
+        if wire.curve is not None:
+            number = _curve_from_wire(wire.curve, number)
+        elif wire.scale != 1 or wire.offset:  # in decimal, so that 95 * 0.01 is 0.95
             number = float(Decimal(repr(+number)) * Decimal(repr(wire.scale)) + Decimal(repr(wire.offset)))
             if not math.isfinite(number):
                 raise ConversionError(f"found {raw}, expected a number that is finite after scaling")
@@ -222,7 +257,33 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
         return self._is_shown_as(value, raw) or (is_integer and self._is_adjacent(value, raw))
 
     def _is_adjacent(self, value: float, raw: float) -> bool:
+        if self.wire.curve is not None:
+            return abs(_curve_to_wire(self.wire.curve, value, ValueType.FLOAT) - raw) < _WITHIN_ONE_STEP
         return abs((value - self.wire.offset) / self.wire.scale - raw) < _WITHIN_ONE_STEP
+
+
+def _curve_to_wire(curve: Curve, value: float, wire_type: ValueType) -> float:
+    """Return the number on the wire, or NaN if there is none."""
+    try:
+        exact = curve.inverse(Fraction(repr(+value)))
+        number = float(exact)
+    except (ValueError, OverflowError):
+        return math.nan
+    if wire_type is not ValueType.INT:
+        return number
+    magnitude = (2 * abs(exact.numerator) + exact.denominator) // (2 * exact.denominator)
+    return magnitude if number >= 0 else -magnitude
+
+
+def _curve_from_wire(curve: Curve, raw: float) -> float:
+    try:
+        exact = curve.forward(Fraction(repr(+raw)))
+        number = float(exact)
+    except OverflowError:
+        raise ConversionError(f"found {raw}, expected a number that is finite after scaling") from None
+    except ValueError as error:
+        raise ConversionError(str(error)) from None
+    return exact.numerator if exact.denominator == 1 else number
 
 
 def is_current(quality: Quality) -> bool:
