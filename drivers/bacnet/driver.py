@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from itertools import chain, count
 from typing import Final
@@ -120,6 +120,12 @@ class BacnetDriver:
         self._polling.read_now(device)
         if device in self._subscriptions:
             self._subscriptions[device].read_now()
+
+    def read_tags(self, device: str, tags: Collection[str]) -> None:
+        """Read the written tags that have no working subscription. Implements `TagReader`."""
+        self._polling.read_tags(device, tags)
+        if device in self._subscriptions:
+            self._subscriptions[device].read_tags(tags)
 
     def offline_reason(self, device: str) -> str:
         """Return why the device cannot accept commands, or an empty string if it can."""

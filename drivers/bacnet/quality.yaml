@@ -31,6 +31,7 @@ reading:
 
 writing:
   priorities, release and read-back: {status: done, proof: &writing [tests/drivers/bacnet/test_bacnet_writing.py]}
+  a read after a write to a subscribed object: {status: todo, why: "without `verify: readback`, a change below the COV increment shows only at the next periodic check"}
   a higher priority that holds the value is named: {status: done, proof: *writing}
   a write without a response is reported as unknown, and not retried: {status: done, proof: *writing}
   priorities 1, 2 and 6 are refused: {status: done, proof: *config}

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import zlib
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from itertools import islice
 from typing import Final
 
@@ -117,6 +117,12 @@ class Subscriptions:
         """Read all values as soon as possible."""
         self._verify_ns = self._check_ns = 0
         self._wake.set()
+
+    def read_tags(self, tags: Collection[str]) -> None:
+        """Poll as soon as possible if any of `tags` is polled because its subscription does not work."""
+        if any(item.tag in tags and item.reference.object not in self.live for item in self._items):
+            self._poll_ns = 0
+            self._wake.set()
 
     def on_i_am(self) -> None:
         """Renew the subscriptions soon: devices announce themselves when they start."""

@@ -53,10 +53,6 @@ class Writer(DeviceCommands[Target, None]):
             return to_value("real", to_wire("real", value))
         return value
 
-    def waits(self, target: Target) -> bool:
-        """Return whether a command may wait for a free slot. Switching commands must not wait."""
-        return target.item.datatype not in {"binary", "boolean", "override"}
-
     async def operate(self, command: Command, target: Target, selection: None) -> CommandResult | None:  # noqa: ARG002 - BACnet has no selection
         """Write a command's value. Return None if it is in effect, or else the result."""
         remote = self._remotes[command.device]
@@ -104,7 +100,7 @@ class Writer(DeviceCommands[Target, None]):
         return ReadBack(
             watches=self._watches[target.layout],
             column=target.column,
-            expected=value,
+            expected=self.rounded(target, value),
             within_ns=target.write.within_ns,
             ask=lambda: self._read_now(target.layout.device),
         )

@@ -81,6 +81,7 @@ class LogixDriver(DeviceCommands[Target, None]):
         self.execute, self.levels = commands.execute, commands.levels
         self.value_objection, self.written_value = commands.value_objection, commands.written_value
         self.read_now = self._polling.read_now
+        self.read_tags = self._polling.read_tags
 
     @property
     def client(self) -> LogixClient:
@@ -203,10 +204,6 @@ class LogixDriver(DeviceCommands[Target, None]):
         stored = numbers(BY_NAME["REAL"], data_type.elements)(writing.encode(target.variable, value), 0)
         return nest(stored, data_type.dimensions) if data_type.dimensions else stored[0]
 
-    def waits(self, target: Target) -> bool:
-        """Return whether a command may wait for a free slot. Commands for booleans must not wait."""
-        return target.variable.type.name != "BOOL"
-
     async def operate(self, command: Command, target: Target, selection: None) -> CommandResult | None:  # noqa: ARG002
         """Write a command's value. Return the failure result, or None if the controller confirmed it."""
         sent = 0
@@ -249,6 +246,7 @@ class LogixDriver(DeviceCommands[Target, None]):
             expected=self.rounded(target, value),
             within_ns=target.write.within_ns,
             ask=lambda: self._polling.read_now(target.layout.device),
+            is_exact=True,
         )
 
 

@@ -29,6 +29,7 @@ from gateway.config.server_events import event_point
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.alarms import link_source
 from gateway.core.clock import Clock
+from gateway.core.conversion import Conversion
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.layout_index import LayoutIndex
@@ -215,6 +216,7 @@ class _ExposedPointCollector:
         self._index: Final = index
         self._columns: Final[dict[Layout, tuple[bytearray, bytearray]]] = {}
         self._calculated: Final[dict[str, tuple[Layout, int]]] = {}
+        self._conversions: Final[dict[tuple[Layout, int], Conversion]] = {}
 
     def add(self, rule: ExposeRule) -> Iterable[Problem]:
         """Add the points of a rule and yield any problems."""
@@ -239,6 +241,8 @@ class _ExposedPointCollector:
             if isinstance(exposed.model, OpcUaExposed) and exposed.model.type is not None:
                 kinds[column] = _NUMBERS[exposed.model.type]
                 yield from _type_problems(exposed)
+                if exposed.declared.writable and (wire := exposed.model.wire_form(exposed.declared.type)):
+                    self._conversions[position] = exposed.conversion(wire)
             elif not kinds[column]:
                 kinds[column] = built_in_type(exposed.declared.type)
             writable[column] |= exposed.model.write
@@ -262,6 +266,7 @@ class _ExposedPointCollector:
                 for layout, (kinds, writable) in self._columns.items()
             },
             calculated=self._calculated,
+            conversions=self._conversions,
             periods_ns={
                 layout: scans[layout.scan].every_ns for layout in self._columns if layout.scan in scans
             },

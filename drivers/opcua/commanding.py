@@ -6,9 +6,14 @@ from __future__ import annotations
 
 from typing import Final
 
+from drivers.opcua.nodes.served_points import ServedPoint
 from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.conversion import ConversionError
+from gateway.core.point import Value
+from gateway.core.ports import CommandService
+from gateway.core.role import Role
 
 STATUS_OF: Final = {
     RefusalCause.VALUE: StatusCode.BadOutOfRange,
@@ -24,6 +29,8 @@ STATUS_OF: Final = {
     RefusalCause.STORAGE: StatusCode.BadResourceUnavailable,
     RefusalCause.DEVICE: StatusCode.BadDeviceFailure,
     RefusalCause.ROLE: StatusCode.BadUserAccessDenied,
+    RefusalCause.OPERATION: StatusCode.BadNotSupported,
+    RefusalCause.SKIPPED: StatusCode.BadOperationAbandoned,
 }
 """The status code that clients receive for each cause of a rejected command.
 
@@ -52,10 +59,28 @@ def issuer_of(server: str, session: Session) -> str:
     return f"{server}:{user_prefix}{host_of(session)}"
 
 
+async def write_point(
+    commands: CommandService, served: ServedPoint, value: Value, *, issuer: str, role: Role
+) -> CommandResult:
+    """Write a client's value. One that cannot be converted is recorded as a rejected command."""
+    device, tag = served.point.device, served.point.tag
+    try:
+        converted = value if served.conversion is None else served.conversion.from_wire(value)
+    except ConversionError as error:
+        return await commands.reject(device, tag, value, issuer=issuer, reason=str(error))
+    return await commands.command(device, tag, converted, issuer=issuer, role=role)
+
+
 def status_of_result(result: CommandResult) -> StatusCode:
     """Return the status code that reports a command's result to the client."""
     if result.outcome in {Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED}:
         return StatusCode.Good
+    # Of several values, the first that failed decides.
+    result = next((part.result for part in result.parts if _has_failed(part.result)), result)
     if result.outcome in {Outcome.EXPIRED, Outcome.UNKNOWN}:
         return StatusCode.BadTimeout
     return StatusCode.BadDeviceFailure if result.cause is None else STATUS_OF[result.cause]
+
+
+def _has_failed(result: CommandResult) -> bool:
+    return not result.outcome.is_confirmed and result.cause is not RefusalCause.SKIPPED

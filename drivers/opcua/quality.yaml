@@ -48,6 +48,7 @@ view services:
 attribute services:
   Read of every attribute, with index ranges and the requested timestamps: {status: done, proof: *read}
   MaxAge after a write: {status: done, proof: [tests/drivers/opcua/test_opcua_read_after_write.py]}
+  variables that are only commands: {status: todo, why: "`command_only` is rejected; a declared method writes a tag without exposing it"}
   MaxAge of other reads: {status: exempt, why: "the last value is returned with its timestamp; most clients always send 0, and would otherwise dictate the polling rate of the devices"}
   conversion between quality and status codes in both directions: {status: done, proof: [tests/drivers/opcua/test_opcua_quality.py]}
   Write as a command, with its result as status code: {status: done, proof: &write [tests/drivers/opcua/test_opcua_write.py]}
@@ -93,6 +94,7 @@ client:
   tags selected by a path with wildcards: {status: done, how: "discovered on the first connection and remembered afterwards; tested against asyncua's server", proof: [tests/system/test_discovered_tags.py, tests/config/test_discovered_tags.py, tests/runtime/test_discovered_tags.py]}
   signed and encrypted sessions, paths, writes: {status: done, how: "built on asyncua, which is imported only if a link reads from a server", proof: [tests/drivers/opcua/client/test_opcua_client.py, tests/drivers/opcua/client/test_opcua_client_library.py]}
   server pinning, password reloading, token renewal: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_security.py]}
+  a read after each write, and GoodClamped: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_recovery.py]}
   quality, types, operation limits, writes in the node's data type with read-back: {status: done, how: "against node-opcua's server", proof: &outages [tests/drivers/opcua/client/test_opcua_client_outages.py]}
   broken and unresponsive connections; the gap is filled from the server's history without duplicates: {status: done, proof: *outages}
   history that is written late, coarse timestamps, clocks that are days off or were adjusted, queue overflows: {status: done, how: "each value arrives exactly once, tested with random disconnections; also after a start from a real journal", proof: [tests/drivers/opcua/client/test_opcua_client_gaps.py, tests/drivers/opcua/client/test_opcua_client_start.py]}

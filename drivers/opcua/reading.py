@@ -5,7 +5,6 @@ It reads any attribute of any node, and tag values in batches per layout.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
@@ -15,8 +14,8 @@ from drivers.opcua.browsing import check_count
 from drivers.opcua.index_range import apply_ranges, parse_ranges
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.nodes.node import AttributeId, Node, NodeClass, attribute
-from drivers.opcua.nodes.served_points import LastValues, ServedPoint
-from drivers.opcua.recent_writes import WAIT_S, RecentWrites, Write, is_same
+from drivers.opcua.nodes.served_points import LastValues
+from drivers.opcua.recent_writes import WAIT_S, RecentWrites
 from drivers.opcua.services import Service, ServiceError, ServiceSet, Session
 from drivers.opcua.structures import Structure
 from drivers.opcua.subscriptions.encoding import TIMES, encoded_value
@@ -29,6 +28,7 @@ from drivers.opcua.wire.values import (
     QualifiedName,
     Variant,
 )
+from gateway.core.command import Command
 from gateway.core.point import Layout
 from gateway.core.role import Role
 from gateway.core.snapshot import Snapshot
@@ -39,9 +39,6 @@ from gateway.pipeline.flow.point_in_time import SnapshotGetter
 # Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 5_000
 """Maximum number of attributes in one request."""
-
-POLL_INTERVAL_S: Final = 0.1
-"""The polling interval while waiting for a written value to be read back."""
 
 ATTRIBUTES_PER_BATCH: Final = 500
 """Number of attributes to read before yielding to the event loop."""
@@ -98,13 +95,13 @@ class ReadService(ServiceSet):
         return self._respond(session, request, now_ns)
 
     async def _respond_after_refresh(
-        self, writes: list[Write], session: Session, request: structures.ReadRequest, now_ns: int
+        self, writes: list[Command], session: Session, request: structures.ReadRequest, now_ns: int
     ) -> None:
         """Respond once the written tags have been read again, but well before the client's timeout."""
         started_ns, hint_s = self._monotonic_ns(), request.request_header.timeout_hint / 1000
         response: Structure | ServiceError | None = ServiceError(StatusCode.BadInternalError)
         try:
-            await self.recent_writes.refresh(writes, timeout_s=min(WAIT_S, hint_s / 2 or WAIT_S))
+            await self.recent_writes.wait(writes, timeout_s=min(WAIT_S, hint_s / 2 or WAIT_S))
             response = self._respond(session, request, now_ns + self._monotonic_ns() - started_ns)
         finally:
             if response is not None:
@@ -176,20 +173,6 @@ class ReadService(ServiceSet):
         """Return the last values of a layout."""
         assert self._get_snapshot is not None  # `bind` is called before the server runs
         return self._space.points.points.last_values(self._get_snapshot(layout), self._monotonic_ns())
-
-    async def wait_for_value(self, point: ServedPoint, value: object, *, within_s: float) -> bool:
-        """Wait until a new reading of `point` equals `value`. Return False if none does within `within_s`."""
-        assert self._get_snapshot is not None  # `bind` is called before the server runs
-        since_ns = self._monotonic_ns()
-        for _ in range(1 + round(within_s / POLL_INTERVAL_S)):
-            view = self._get_snapshot(point.layout)
-            read_ns = view.monotonic_ns
-            if not isinstance(read_ns, int):
-                read_ns = read_ns[point.column]
-            if read_ns >= since_ns and is_same(view.values[point.column], value):
-                return True
-            await asyncio.sleep(POLL_INTERVAL_S)
-        return False
 
     @property
     def space(self) -> AddressSpace:

@@ -35,12 +35,13 @@ from gateway.core.alarms import Alarms, ReportedAlarms
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
-from gateway.core.driver import CompiledServer, DeviceReader, LinkReport, PastValues
+from gateway.core.driver import CompiledServer, LinkReport, PastValues
 from gateway.core.errors import ConfigError
 from gateway.core.frames import FrameLog
 from gateway.core.fullness import TableLoad, with_tables
 from gateway.core.ports import ServerEventLog
 from gateway.core.tasks import Launch
+from gateway.core.written_values import WrittenValues
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
@@ -172,9 +173,9 @@ class OpcUaServer:
         """Set the source of historical values."""
         self._point_services.recall_from(history)
 
-    def read_devices_with(self, devices: DeviceReader) -> None:
-        """Set the reader that refreshes a device's values after a write."""
-        self._point_services.reading.recent_writes.devices = devices
+    def use_written_values(self, written: WrittenValues) -> None:
+        """Set the port that reports when a device shows a write."""
+        self._point_services.reading.recent_writes.written = written
 
     def serve_alarms(self, alarms: Alarms) -> None:
         """Expose the gateway's alarms as conditions."""

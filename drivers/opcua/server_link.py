@@ -12,7 +12,10 @@ from gateway.config.form_hints import FormHints
 from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.networks import NetworkField
 from gateway.config.values import Host, HostPort, Text
+from gateway.core.conversion import WireForm
 from gateway.core.errors import Problem
+from gateway.core.point import ValueType
+from gateway.core.point_kind import PointKind
 
 PORT: Final = 4840
 CONNECTIONS_MAX: Final = 1024
@@ -145,6 +148,14 @@ class OpcUaExposed(Exposed):
 
     def place(self, tag: str) -> str:
         return f"ns=1;s={tag}"
+
+    def wire_form(self, value_type: ValueType) -> WireForm | None:  # noqa: ARG002 - `type` alone decides
+        if self.type is None:
+            return None
+        number = ValueType.FLOAT if self.type.startswith("float") else ValueType.INT
+        return WireForm(
+            kind=PointKind.MEASUREMENT, type=number, is_single=self.type == "float32", has_codes=True
+        )
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeAlias
 
 from drivers.opcua import structures
 from drivers.opcua.browsing import check_count
-from drivers.opcua.commanding import has_invalid_utf8, host_of, issuer_of, status_of_result
+from drivers.opcua.commanding import has_invalid_utf8, host_of, issuer_of, status_of_result, write_point
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.nodes.node import AttributeId, NodeClass, attribute
 from drivers.opcua.nodes.served_points import ServedPoint
@@ -137,9 +137,7 @@ class WriteService(ServiceSet):
         for count, (index, target, value) in enumerate(writes, 1):
             if not count % COMMANDS_PER_BATCH:
                 await asyncio.sleep(0)
-            result = await self._command_service.command(
-                target.point.device, target.point.tag, value, issuer=issuer, role=session.role
-            )
+            result = await write_point(self._command_service, target, value, issuer=issuer, role=session.role)
             results[index] = status_of_result(result)
             if results[index]:
                 self._report_rejection(session, results[index], f"write to {target.name}: {result.reason}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final, Literal
 
+import msgspec
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from drivers.rtos.address import AddressField
@@ -20,6 +21,7 @@ from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host_port
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.point_kind import PointTraits
 
 PORT: Final = 1337  # default port of Zephyr's UDP transport
 LINE: Final = "115200-8N1"
@@ -189,6 +191,10 @@ class RtosTag(Tag):
 
     def value_type(self) -> ValueType:
         return ValueType(self.type) if self.at.kind == "point" else self.at.value_type
+
+    def device_traits(self) -> PointTraits:
+        starts_work = self.at.is_start or self.at.is_image
+        return msgspec.structs.replace(super().device_traits(), is_repeatable=not starts_work)
 
     def place(self) -> str:
         return str(self.at)

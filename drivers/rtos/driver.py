@@ -81,6 +81,7 @@ class RtosDriver:
             devices=healths,
             losses=(RemoteProtocolError,),
         )
+        self.read_tags: Final = self._polling.read_tags
 
     def report_tags_to(self, take_tags: DiscoveredTagsCallback) -> None:
         """Set the callback that receives discovered health tags."""

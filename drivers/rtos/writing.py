@@ -20,6 +20,7 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.point import Value
+from gateway.core.written_values import is_same_value
 
 if TYPE_CHECKING:
     from drivers.rtos.updating import FirmwareUpdater
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
 CONCURRENT_COMMANDS_MAX: Final = 4
 COMMANDS: Final = command_bounds("rtos", "boards")[0]
 _READ_BACK_INTERVAL_S: Final = 0.1
-_FLOAT32_TOLERANCE: Final = 1e-6  # relative tolerance for float32 rounding, with a margin
 _CONTROLS: Final[Mapping[str, Control]] = {"suspended": "suspend", "priority": "priority", "masked": "mask"}
 
 
@@ -85,7 +85,7 @@ class BoardWriter:
         if target is None:
             reason = f"{command.target} is read-only"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_WRITABLE)
-        rejection = await self._slots.enter(command, waits=not isinstance(command.value, bool))
+        rejection = await self._slots.enter(command, waits=True)
         if rejection is not None:
             return rejection
         try:
@@ -230,15 +230,9 @@ class BoardWriter:
             async with asyncio.timeout(within_ns / 1e9):
                 while True:
                     actual = await self._read(target.address)
-                    if _is_same(actual, expected):
+                    if is_same_value(actual, expected, is_exact=False):
                         return command.result(Outcome.VERIFIED, "", actual)
                     await asyncio.sleep(_READ_BACK_INTERVAL_S)
         except (TimeoutError, GatewayError):
             reason = f"acknowledged by the board, but {expected!r} was not read back in time"
             return command.result(Outcome.UNKNOWN, reason, actual)
-
-
-def _is_same(actual: Value, expected: Value) -> bool:
-    if isinstance(actual, float) and isinstance(expected, int | float):
-        return abs(actual - expected) <= _FLOAT32_TOLERANCE * abs(expected)
-    return isinstance(actual, int) and actual == expected

@@ -32,7 +32,7 @@ from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameDirection, FrameLog
 from gateway.core.limit import apply_limit
-from gateway.core.point import Layout, Value, ValueType
+from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.core.wire_counts import WireCounts
 
@@ -82,6 +82,7 @@ class S7Driver(DeviceCommands[Target, None]):
         )
         self.written_value = commands.written_value
         self.read_now = self._polling.read_now
+        self.read_tags = self._polling.read_tags
 
     async def run(self) -> None:
         """Keep the controller connected and poll it until cancelled."""
@@ -224,10 +225,6 @@ class S7Driver(DeviceCommands[Target, None]):
         except ValueError:
             return value  # `objection` reports it
 
-    def waits(self, target: Target) -> bool:
-        """Return whether a command may wait for a free slot. Commands for booleans must not wait."""
-        return target.variable.value_type is not ValueType.BOOL
-
     # S7 has none
     async def operate(self, command: Command, target: Target, selection: None) -> CommandResult | None:  # noqa: ARG002
         """Write a command's value.
@@ -273,4 +270,5 @@ class S7Driver(DeviceCommands[Target, None]):
             expected=self.rounded(target, value),
             within_ns=target.write.within_ns,
             ask=lambda: self._polling.read_now(target.layout.device),
+            is_exact=True,
         )

@@ -20,6 +20,7 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.formatting import duration
 from gateway.core.point import Value
+from gateway.core.written_values import is_same_value
 
 
 class Target(NamedTuple):
@@ -40,9 +41,6 @@ class MetricCommands(DeviceCommands[Target, None]):
         self._link: Final = link
         self._clock: Final = clock
         self._offline_reason: Final = offline_reason
-
-    def waits(self, target: Target) -> bool:
-        return not target.reader.plan.tags[target.column].is_switch
 
     async def operate(self, command: Command, target: Target, _selection: None) -> CommandResult | None:
         source, reader, column = target
@@ -68,7 +66,7 @@ class MetricCommands(DeviceCommands[Target, None]):
         reported = asyncio.Event()
 
         def on_value(value: Value, quality: q.Quality) -> None:
-            if value is not None and value == expected and not quality & q.STALE:
+            if value is not None and is_same_value(value, expected) and not quality & q.STALE:
                 reported.set()
 
         if not reader.batcher.watches.watch(column, on_value):

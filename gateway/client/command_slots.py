@@ -6,6 +6,7 @@ import asyncio
 
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.late_inhibition import reject_if_inhibited
 
 
 class CommandSlots:
@@ -24,7 +25,7 @@ class CommandSlots:
     async def enter(self, command: Command, *, waits: bool) -> CommandResult | None:
         """Acquire a slot and return None, or return the failure result if no slot is free.
 
-        With `waits`, wait for a slot until the command's deadline.
+        With `waits`, wait for a slot until the command's deadline. An inhibit set meanwhile rejects it.
         """
         if self.in_flight < self.limit:
             self.in_flight += 1
@@ -35,7 +36,12 @@ class CommandSlots:
             cause = RefusalCause.BUSY if self.limit == 1 else RefusalCause.CROWDED
             return command.result(Outcome.REJECTED, reason, cause=cause)
         if await self._wait(command.deadline_monotonic_ns - self._clock.monotonic_ns()):
-            return None
+            inhibited = reject_if_inhibited(command)
+            if inhibited is None and self._clock.monotonic_ns() <= command.deadline_monotonic_ns:
+                return None
+            self.leave()
+            if inhibited is not None:
+                return inhibited
         reason = f"expired while waiting: {reason}{self._hint}"
         return command.result(Outcome.EXPIRED, reason, cause=RefusalCause.BUSY)
 

@@ -16,7 +16,7 @@ from gateway.client.command_slots import CommandSlots
 from gateway.client.read_back import ReadBack, Verification
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
-from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.command import Command, CommandResult, Operation, Outcome, RefusalCause
 from gateway.core.point import Value
 
 SELECTIONS_MAX: Final = 256
@@ -31,7 +31,7 @@ def command_bounds(kind: str, peers: str) -> tuple[Bound, Bound]:
         noun=f"{kind}_commands",
         unit="commands",
         what=f"commands in progress at the {peers} of a link",
-        beyond="further ones are rejected",
+        beyond="further ones wait; double commands, steps, pulses and selections are rejected",
         lost="refused",
         labels=("link",),
     )
@@ -59,9 +59,13 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
         """
         return ""
 
-    def waits(self, target: TargetT) -> bool:  # noqa: ARG002 - used by subclasses
-        """Return whether a command may wait for a free slot. Switching commands must not wait."""
-        return False
+    def action_objection(self, target: TargetT, command: Command) -> str:  # noqa: ARG002 - used by subclasses
+        """Return why the target cannot perform `command.action`, such as a pulse's duration, or ""."""
+        return ""
+
+    def waits(self, target: TargetT) -> bool:
+        """Return whether a `set` may wait for a free slot. Double points, steps and pulses must not wait."""
+        return not self.needs_selection(target)
 
     def needs_selection(self, target: TargetT) -> bool:  # noqa: ARG002 - used by subclasses
         """Return whether the target requires select-before-operate."""
@@ -163,7 +167,11 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
     def value_objection(self, command: Command) -> str:
         """Return why the command's value is invalid, or "". Implements `ValidatingTarget.value_objection`."""
         target = self._targets.get((command.device, command.tag))
-        return "" if target is None else self._commands.objection(target, command.value)
+        if target is None:
+            return ""
+        return self._commands.objection(target, command.value) or self._commands.action_objection(
+            target, command
+        )
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
         """Return the value rounded as it would be written. Implements `RoundingTarget.written_value`."""
@@ -183,7 +191,8 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
             reason = f"the {self._peer} no longer has this selection"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_SELECTED)
         selection = None if selected is None else selected.selection
-        rejection = await self._enter(command, target, waits=self._commands.waits(target))
+        waits = command.action.operation is Operation.SET and self._commands.waits(target)
+        rejection = await self._enter(command, target, waits=waits)
         if rejection is not None:
             self._discard(target, selection)
             return rejection
@@ -233,6 +242,8 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         """
         if reason := self._commands.objection(target, command.value):
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
+        if reason := self._commands.action_objection(target, command):
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OPERATION)
         return await self._slots[command.device].enter(command, waits=waits)
 
     def _discard(self, target: TargetT, selection: SelectionT | None) -> None:
@@ -246,7 +257,8 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         selection: SelectionT | None,
         on_sent: Callable[[], None],
     ) -> CommandResult:
-        read_back = self._commands.read_back(target, command.value)
+        is_set = command.action.operation is Operation.SET  # other operations leave no value to compare
+        read_back = self._commands.read_back(target, command.value) if is_set else None
         if read_back is None:
             failure = await self._commands.operate(command, target, selection)
             return failure or command.result(Outcome.SENT)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final
 
 import msgspec
@@ -46,6 +46,7 @@ class _Scan:
         self.layout: Final = layout
         self.health: Final = health
         self.reason = ""
+        self.is_requested = False  # `read_tags` waits for a scan that has not started yet
 
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
         """Return a batch that marks all values as bad because the device does not respond."""
@@ -113,6 +114,14 @@ class Polling:
                 entry.key.health.asked_again_ns = 0
                 self._start(self._schedule.scan_now(entry.key))
 
+    def read_tags(self, device: str, tags: Collection[str]) -> None:
+        """Scan the layouts that contain `tags`, after any scan in progress. Implements `TagReader`."""
+        for entry in self._schedule.entries():
+            scan = entry.key
+            if scan.layout.device == device and not scan.layout.index.keys().isdisjoint(tags):
+                scan.is_requested = True
+                self._start(self._schedule.scan_now(scan))
+
     def lose(self, device: Losable) -> None:
         """Mark a device's unsolicited values as lost, such as those of an `EventBatcher` on the same link."""
         self._lost.expect(device, self._clock.monotonic_ns())
@@ -154,6 +163,7 @@ class Polling:
 
     async def _scan(self, scan: _Scan) -> None:
         started_ns, again_ns = self._clock.monotonic_ns(), None
+        scan.is_requested = False
         try:
             reading = await self._read(scan.layout)
         except self._losses as error:
@@ -168,6 +178,8 @@ class Polling:
         defer_ns = max(CONTINUOUS_NS, self._sink.pause_ns())
         now_ns = self._clock.monotonic_ns()
         self._start(self._schedule.done(scan, now_ns, defer_ns=defer_ns, again_ns=again_ns))
+        if scan.is_requested:
+            self._start(self._schedule.scan_now(scan))
 
     def _fail(self, scan: _Scan, reason: str, started_ns: int) -> None:
         """Mark a failed scan's values as lost, or all of the device's values after too many failures."""

@@ -10,6 +10,7 @@ from gateway.core.point import Value
 
 _SCALING_ERROR: Final = 1e-14  # relative error of a few operations on 64-bit floats
 _SINGLE_ERROR: Final = 1e-6  # relative error of a 32-bit float that is printed with seven digits
+_SINGLE_INTEGER_MAX: Final = 2**24  # no float type rounds the integers up to this
 
 
 def is_same_value(actual: Value, encoded: Value, *, is_exact: bool = True, tolerance: float = 0.0) -> bool:
@@ -29,6 +30,8 @@ def is_same_value(actual: Value, encoded: Value, *, is_exact: bool = True, toler
         )
     if not isinstance(actual, float) or not isinstance(encoded, int | float):
         return False
+    if actual.is_integer() and encoded % 1 == 0 and abs(encoded) <= _SINGLE_INTEGER_MAX:
+        is_exact = True
     if math.isclose(
         actual, encoded, rel_tol=_SCALING_ERROR if is_exact else _SINGLE_ERROR, abs_tol=tolerance
     ):
@@ -59,10 +62,11 @@ class WrittenValues(Protocol):
         """Return the encoded value of the last write if it was confirmed and `is_outdated`, else None."""
         ...
 
-    async def wait_shown(self, device: str, tag: str) -> bool:
+    async def wait_shown(self, device: str, tag: str, *, command_id: str = "") -> bool:
         """Wait until the device shows the last completed write or `within` ends; return whether it does.
 
-        The result is false if a later write replaces it, and true for a tag that was never written.
+        The result is false if a later write replaces it, and true for a tag that was never written. With
+        `command_id`, it is false unless that command was the last write.
         """
         ...
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
+import msgspec
 import pytest
 
 from gateway.client.commands import SELECTIONS_MAX, CommandExecutor, DeviceCommands, command_bounds
@@ -12,7 +13,8 @@ from gateway.client.event_batcher import EventBatcher
 from gateway.client.read_back import ReadBack
 from gateway.core import quality as q
 from gateway.core.batch import Cause
-from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.command import Action, Command, CommandResult, Operation, Outcome, RefusalCause
+from gateway.core.late_inhibition import INHIBITION
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.ports import CommandTarget, SelectTarget, ValidatingTarget
 from tests.aio.memory import LoopClock
@@ -35,9 +37,6 @@ class Device(DeviceCommands[Target, int]):
 
     def objection(self, target: Target, value: Value) -> str:
         return "found text" if isinstance(value, str) else ""
-
-    def waits(self, target: Target) -> bool:
-        return target == "direct"
 
     def needs_selection(self, target: Target) -> bool:
         return target == "selected"
@@ -220,3 +219,20 @@ def test_command_is_verified_by_read_back() -> None:
         assert not device.batcher.watches, "no watch is left"
 
     run_script(script)
+
+
+def test_waiting_switches_keep_their_order_and_obey_a_late_inhibit() -> None:
+    async def script(executor: Executor, device: Device) -> None:
+        executor.set_targets({("d", tag): "direct" for tag in "abc"}, {"d": 1})
+        inhibited: dict[str, str] = {}
+        INHIBITION.set(lambda target: inhibited.get(target, ""))
+        results = asyncio.gather(*[executor.execute(command(tag, tag == "a"), noop) for tag in "abc"])
+        await asyncio.sleep(0.5)
+        inhibited["d/b"] = "inhibited by anna"
+        pulse = msgspec.structs.replace(command("c", True), action=Action(Operation.PULSE))
+        assert (await executor.execute(pulse, noop)).cause is RefusalCause.BUSY
+        assert [result.cause for result in await results] == [None, RefusalCause.INHIBITED, None]
+        assert device.done == [("operate", True, None), ("operate", False, None)]
+        assert executor.levels()[0].depth == 0
+
+    run_script(script, at_once=1)

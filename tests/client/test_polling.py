@@ -137,3 +137,16 @@ def test_read_now_polls_one_device_immediately() -> None:
         assert rig.sink.points["b/fast"] == (None, "bad/comm-lost")
 
     run_script(script)
+
+
+def test_read_after_a_write_follows_the_scan_in_progress() -> None:
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(0.1)
+        rig.takes_s["a"] = 0.2
+        for _ in range(5):
+            rig.polling.read_tags("a", ["slow"])
+            await asyncio.sleep(0.01)
+        await asyncio.sleep(0.7)
+        assert rig.reads == {"a/fast": 1, "a/slow": 3, "b/fast": 1}
+
+    run_script(script)

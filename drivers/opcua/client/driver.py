@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -36,7 +36,8 @@ from drivers.opcua.client.type_finder import TypeFinder
 from drivers.opcua.client.unread_history import COMMIT_TIMEOUT_S, UnreadHistory
 from drivers.opcua.client.writing import Writer
 from drivers.opcua.describe import describe_message
-from drivers.opcua.wire.values import DataValue
+from drivers.opcua.wire.status_codes import StatusCode
+from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
 from gateway.client.connection import ClientConnection
 from gateway.client.link_keys import backoff_of
@@ -48,8 +49,9 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.driver import DiscoveredTagsCallback, LinkReport, LinkState, PastValues
 from gateway.core.errors import LinkError
+from gateway.core.float32 import as_singles, shortest_singles
 from gateway.core.frames import FrameDirection, FrameLog
-from gateway.core.point import Layout, Value, ValueType
+from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.core.wire_counts import WireCounts
 
@@ -117,9 +119,12 @@ class OpcUaClient(DeviceCommands[Item, None]):
             open_timeout_s=(1 + len(model.standby)) * connect_timeout_s(model) + COMMIT_TIMEOUT_S + 1,
             backoff=backoff_of(model.reconnect),
         )
+        self._writable: Final = {
+            (item.station.health.name, item.point.tag): item for item in items if item.point.writable
+        }
         commands: CommandExecutor[Item, None] = CommandExecutor(
             self,
-            {(item.station.health.name, item.point.tag): item for item in items if item.point.writable},
+            self._writable,
             at_once=at_once,
             bounds=(COMMANDS, SELECTIONS),
             clock=clock,
@@ -185,6 +190,13 @@ class OpcUaClient(DeviceCommands[Item, None]):
         self._connection.hurry()
         if self._monitoring is not None:
             self._schedule_read([item for item in self._items if item.station.health.name == device])
+
+    def read_tags(self, device: str, tags: Collection[str]) -> None:
+        """Read written tags, because the server samples them only at their scan rate. See `TagReader`."""
+        if self._monitoring is not None:
+            self._monitoring.written.request(
+                filter(None, (self._writable.get((device, tag)) for tag in tags))
+            )
 
     def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all devices share one server
         """Return why the link is down, or an empty string if it is up."""
@@ -328,9 +340,17 @@ class OpcUaClient(DeviceCommands[Item, None]):
         except (OSError, LinkError, ua.UaError) as error:
             return self._offline(command, describe_error(error))
         try:
-            await writer.write(node, prepared)
+            status = await writer.write(node, prepared)
         except (RejectedError, UnconfirmedError, OSError, LinkError, ua.UaError) as error:
             return _failure(command, error)
+        finally:
+            if self._monitoring is not None:
+                self._monitoring.written.on_write(target)
+        if status == StatusCode.GoodClamped:
+            outcome = Outcome.UNKNOWN if target in self._read_back_ns else Outcome.SENT
+            return command.result(
+                outcome, "the server limited the value, and stored another one: GoodClamped"
+            )
         return None
 
     async def _call(self, caller: MethodCaller, command: Command, target: Item) -> CommandResult:
@@ -360,12 +380,12 @@ class OpcUaClient(DeviceCommands[Item, None]):
             return "found false, expected true, which calls the method"
         return ""
 
-    def waits(self, target: Item) -> bool:
-        """Return whether a command for a busy point waits instead of being rejected.
-
-        Boolean commands do not wait.
-        """
-        return target.kind is not ValueType.BOOL
+    def rounded(self, target: Item, value: Value) -> Value:
+        """Return `value` in single precision if the node's last value was a Float."""
+        variant = None if target.last is None else target.last.value
+        if variant is not None and variant.type is BuiltInType.FLOAT and isinstance(value, float):
+            return shortest_singles(as_singles([value]))[0]
+        return value
 
     def read_back(self, target: Item, value: Value) -> ReadBack | None:
         """Return how to verify a write by reading it back, or None if the tag has no read-back."""
@@ -377,7 +397,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
             column=target.column,
             expected=value,
             within_ns=within_ns,
-            ask=lambda: self._schedule_read([target]),
+            ask=lambda: self.read_tags(target.station.health.name, [target.point.tag]),
         )
 
     def _schedule_read(self, items: Sequence[Item]) -> None:

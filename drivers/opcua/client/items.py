@@ -136,6 +136,7 @@ class Item:
         self.source_value: Any = None  # the last value with that timestamp
         self.gaps: Final[list[Span]] = []  # time spans that must still be read from the server's history
         self.seen: Final[dict[str, None]] = {}  # IDs of the most recent events
+        self.skips_filter = False  # the value being passed on was read after a write
         self.start_session()
 
     def start_session(self) -> None:
@@ -191,7 +192,8 @@ class Item:
         Usually the server has already filtered it.
         """
         if cause is not Cause.HISTORY:
-            return not self.filters_locally or self.station.batcher.is_news(self.column, value, quality)
+            is_filtered = self.filters_locally and not self.skips_filter
+            return not is_filtered or self.station.batcher.is_news(self.column, value, quality)
         before = self.last_history_value
         if (
             self.deadband

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final, Literal
 from urllib.parse import urlsplit
 
+import msgspec
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from drivers.opcua.client.address import AddressField, has_wildcard
@@ -25,6 +26,7 @@ from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.point_kind import PointTraits
 
 STANDBY_MAX: Final = 7
 DEPRECATED_POLICIES: Final = ("Basic256", "Basic128Rsa15")  # strongest first
@@ -190,8 +192,7 @@ class OpcUaDevice(Device):
         4,
         ge=1,
         le=32,
-        description="Maximum number of concurrent writes. Further writes wait, except switching commands, "
-        "which are rejected.",
+        description="Maximum number of concurrent writes. Further writes wait.",
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -245,6 +246,9 @@ class OpcUaTag(Tag):
 
     def value_type(self) -> ValueType:
         return ValueType.STRUCTURE if self.events else ValueType(self.type)
+
+    def device_traits(self) -> PointTraits:
+        return msgspec.structs.replace(super().device_traits(), is_repeatable=self.call is None)
 
     def place(self) -> str:
         return "" if self.call is not None or self.events else str(self.at)

@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 from asyncua import ua
@@ -22,6 +23,7 @@ from drivers.opcua.client.session import ServerSession
 from drivers.opcua.client.subscriptions import Subscription
 from drivers.opcua.client.type_finder import TypeFinder
 from drivers.opcua.client.values import OVERFLOW_BITS
+from drivers.opcua.client.written_reads import WrittenReads
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import DataValue
 from gateway.core.batch import Cause
@@ -62,6 +64,9 @@ class Monitoring:
         self._is_blocked: Final = is_blocked
         self._before_live: Final = before_live
         self._publisher: Final = Publisher(session, items.subscriptions, self._consume, clock)
+        self.written: Final = WrittenReads(
+            self._read_current, partial(self._pass_on, cause=Cause.CYCLIC), lambda: self._items.monitored
+        )
         self._has_structures: Final = any(item.kind is ValueType.STRUCTURE for item in items.by_handle)
         self._devices: Final = {item.station.health.name for item in items.by_handle}
         self._has_received = False
@@ -96,6 +101,7 @@ class Monitoring:
                 tasks.create_task(self._probe())
                 tasks.create_task(self._retry_missing())
                 tasks.create_task(self._poll())
+                tasks.create_task(self.written.run())
         except* SilentSubscriptionError:
             self._items.abandon()
             raise
@@ -116,8 +122,13 @@ class Monitoring:
 
     async def read(self, items: Sequence[Item]) -> None:
         """Read these tags now, except those for which the server may still have older values queued."""
+        await self._pass_on(await self._read_current(items), Cause.CYCLIC)
+
+    async def _read_current(self, items: Sequence[Item]) -> Samples:
         monitored = self._items.monitored
-        await self._read([item for item in items if not item.awaits_live_value or item not in monitored])
+        return await self._read_values(
+            [item for item in items if not item.awaits_live_value or item not in monitored]
+        )
 
     # Notifications
 
@@ -204,6 +215,8 @@ class Monitoring:
         await self.learn_types(samples)
         await self.wait_for_storage()
         await self._before_live(samples)
+        if cause is Cause.EVENT:
+            samples = self.written.drop_repeated(samples)
         self._intake.accept(samples, cause, behind=behind)
         while self._intake.unreadable:
             self._items.schedule_retry(self._intake.unreadable.pop())

@@ -11,7 +11,7 @@ from drivers.opcua.client.library_values import library_variant
 from drivers.opcua.client.outcomes import check_status, send
 from drivers.opcua.client.session import ServerSession, library_id
 from drivers.opcua.client.type_finder import NodeType, TypeFinder
-from drivers.opcua.wire.status_codes import BAD
+from drivers.opcua.wire.status_codes import BAD, CODE_MASK
 from drivers.opcua.wire.values import NodeId
 from gateway.core.point import Value
 
@@ -33,8 +33,11 @@ class Writer:
             to_variant(node_type.kind, value, is_array=node_type.is_array, rank=node_type.rank)
         )
 
-    async def write(self, node: NodeId, prepared: ua.Variant) -> None:
-        """Write a prepared value. Raises RejectedError, UnconfirmedError, or a connection error."""
+    async def write(self, node: NodeId, prepared: ua.Variant) -> int:
+        """Write a prepared value and return its good status code.
+
+        Raises RejectedError, UnconfirmedError, or a connection error.
+        """
         request: Any = ua.WriteRequest()
         request.Parameters.NodesToWrite = [
             ua.WriteValue(
@@ -43,7 +46,8 @@ class Writer:
                 Value=ua.DataValue(Value=prepared, StatusCode=None),
             )
         ]
-        status = await send(self._session, request)
+        status: int = await send(self._session, request)
         if status & BAD:
             self._node_types.pop(node, None)  # a program download may have changed the type
         check_status(status)
+        return status & CODE_MASK

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from drivers.opcua.commanding import issuer_of, status_of_result
+from drivers.opcua.commanding import issuer_of, status_of_result, write_point
 from drivers.opcua.methods.method import Argument, Method, Result
 from drivers.opcua.nodes.served_points import ServedPoints
 from drivers.opcua.reading import ReadService
@@ -21,7 +21,7 @@ from gateway.core.role import Role
 
 _TEXT: Final = BuiltInType.STRING
 _COUNT: Final = BuiltInType.UINT32
-VERIFY_S: Final = 3.0  # time allowed for a scan to read back the written value
+VERIFY_S: Final = 3.0  # longest wait for the read-back, even if the tag's `within` is longer
 
 
 class BuiltInMethods:
@@ -89,14 +89,14 @@ class BuiltInMethods:
         if not Argument(name=tag, type=point.type).accepts(variant):
             return _invalid_argument(StatusCode.Good, StatusCode.BadTypeMismatch)
         issuer = issuer_of(self._server, session)
-        result = await self._command_service.command(
-            point.point.device, point.point.tag, variant.value, issuer=issuer, role=session.role
+        result = await write_point(
+            self._command_service, point, variant.value, issuer=issuer, role=session.role
         )
         if status := status_of_result(result):
             return Result(status)
         outcome = result.outcome
-        if outcome is Outcome.SENT and await self._reading.wait_for_value(
-            point, variant.value, within_s=VERIFY_S
+        if outcome is Outcome.SENT and await self._reading.recent_writes.is_verified(
+            point.name, result, timeout_s=VERIFY_S
         ):
             outcome = Outcome.VERIFIED
         return Result(outputs=[Variant(_TEXT, outcome.value)])

@@ -13,6 +13,7 @@ from drivers.opcua.methods.method_model import MethodModel
 from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, Variant
+from gateway.core.command import Assignment
 from gateway.core.errors import Problem
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Point, ValueType
@@ -69,16 +70,14 @@ class DeclaredMethod(msgspec.Struct, frozen=True, kw_only=True):
                 ]
             except (ArithmeticError, ValueError):  # for example, division by an argument that is 0
                 return Result(StatusCode.BadOutOfRange)
-            for step, value in zip(self.steps, values, strict=True):
-                result = await command_service.command(
-                    step.point.device,
-                    step.point.tag,
-                    value,
-                    issuer=issuer_of(server, session),
-                    role=session.role,
-                )
-                status = status_of_result(result)
-                if status:
+            assignments = [
+                Assignment(device=step.point.device, tag=step.point.tag, value=value)
+                for step, value in zip(self.steps, values, strict=True)
+            ]
+            if assignments:
+                issuer = issuer_of(server, session)
+                result = await command_service.command_all(assignments, issuer=issuer, role=session.role)
+                if status := status_of_result(result):
                     return Result(status)
             return Result(outputs=outputs)
 

@@ -15,6 +15,7 @@ from drivers.opcua.quality import data_value
 from drivers.opcua.subscriptions.encoding import encoded_reading, encoded_readings
 from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.core import quality as q
+from gateway.core.conversion import Conversion
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
 from gateway.core.quality import Quality
@@ -41,6 +42,7 @@ class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     column: int
     type: BuiltInType  # OPC UA type of its values
     is_writable: bool
+    conversion: Conversion | None = None  # of written values, if the point is exposed with a `type`
 
     @property
     def eu_range(self) -> tuple[float, float] | None:
@@ -134,6 +136,7 @@ class ServedPoints:
         *,
         calculated: Mapping[str, tuple[Layout, int]],
         periods_ns: Mapping[Layout, int],
+        conversions: Mapping[tuple[Layout, int], Conversion] | None = None,
     ) -> None:
         """Index the exposed points.
 
@@ -144,6 +147,7 @@ class ServedPoints:
         self._exposed: Final = exposed
         self._calculated: Final = calculated
         self._periods_ns: Final = periods_ns
+        self._conversions: Final = conversions or {}
         self._index: Final = LayoutIndex(layout for layout in exposed if not layout.is_inner)
         self._layouts_by_device: Final[dict[str, list[Layout]]] = {}
         for layout in exposed:
@@ -204,6 +208,7 @@ class ServedPoints:
             column=column,
             type=BuiltInType(columns.kinds[column]),
             is_writable=bool(columns.writable[column]),
+            conversion=self._conversions.get((layout, column)),
         )
 
     def point_count(self, device: str) -> int:

@@ -15,6 +15,7 @@ from gateway.core.quality import Quality
 from gateway.core.replica import ReplicaUpdate
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
+from gateway.core.written_values import WrittenValues
 from gateway.features.shadows.messages import DesiredChange, ShadowMessageError
 from gateway.features.shadows.other_side import PeerSync
 from gateway.features.shadows.plan import PlannedShadow
@@ -35,6 +36,7 @@ class DeviceShadows:
         *,
         commands: Commands,
         read: Callable[[str, str], Reading | None],
+        written: WrittenValues,
         clock: Clock,
         launch: Launch,
         tell: Callable[[ShadowTopic, PeerSync], None],
@@ -56,6 +58,7 @@ class DeviceShadows:
         self._writer: Final = DesiredWriter(
             commands=commands,
             read=read,
+            written=written,
             clock=clock,
             launch=launch,
             changed=self._touch_shadow,
@@ -109,7 +112,7 @@ class DeviceShadows:
     def each_second(self) -> None:
         """Recheck the shadows whose desired values may have become due or expired."""
         for topic, shadow in self._shadows.items():
-            if self._writer.is_waiting(shadow):
+            if self._writer.is_waiting(shadow) or shadow.has_deadband_delta:
                 self.touch(topic)
 
     # Inputs that change shadows

@@ -28,6 +28,7 @@ from gateway.core.replica import ReplicaUpdate, State
 from gateway.core.service import ServiceHealth
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch, RunInThread
+from gateway.core.written_values import WrittenValues
 from gateway.disk.filesystem import FileSystem
 from gateway.features.shadows.api import ShadowSource, format_value
 from gateway.features.shadows.cloud_topics import cloud_of, response_filters
@@ -90,6 +91,7 @@ class SyncService(FlowService[SyncPlan]):
         *,
         commands: Commands,
         read: Callable[[str, str], Reading | None],
+        written: WrittenValues,
         publish: Publish,
         connection: Callable[[str], int],
         clock: Clock,
@@ -129,6 +131,7 @@ class SyncService(FlowService[SyncPlan]):
         self._devices: Final = DeviceShadows(
             commands=commands,
             read=read,
+            written=written,
             clock=clock,
             launch=launch,
             tell=self._send,
@@ -518,6 +521,7 @@ def create(ports: Ports) -> SyncService:
     return SyncService(
         commands=ports.host(CommandDispatcher),
         read=ports.read,
+        written=ports.host(WrittenValues),
         publish=uplinks.publish,
         leads=leads,
         cluster=cluster,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -19,9 +19,6 @@ from gateway.pipeline.translate.errors import did_you_mean
 from gateway.pipeline.translate.payload import quality_text, sanitise
 
 READ_ONLY: Final = "the tag is read-only: it has no `write` in the configuration"
-ROUNDING_TOLERANCE: Final = (
-    1e-4  # relative tolerance for the rounding of a number that was stored in a register
-)
 
 
 class SyncedTag(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,6 +62,9 @@ class Shadow:
         self.tags_to_resend = set[str]() if is_sure else set(tags)
         self._readings: dict[str, tuple[Value, Quality]] = {}
         self._reasons: dict[str, str] = {}  # why the reported value differs from the desired one, by tag
+        self._reached: dict[
+            str, tuple[int, str, Value]
+        ] = {}  # time, site and value of desired values, by tag
         self._touched: set[str] = set()  # tags with changes to report
 
     def set_tags(self, tags: Mapping[str, SyncedTag]) -> None:
@@ -170,8 +170,12 @@ class Shadow:
             if (current := self.desired_value(tag)) is not None:
                 yield tag, current
 
-    def differences(self) -> Iterator[PendingDesired]:
-        """Yield the desired values that differ from the reported ones."""
+    def differences(self, device_has: Callable[[str, Value], bool | None]) -> Iterator[PendingDesired]:
+        """Yield the desired values that the device may not have. For `device_has`, see `WrittenValues`.
+
+        A value that was reached stays so while the device's value is unknown. Otherwise the shadow would undo
+        a command from another source while it is in progress.
+        """
         for tag, current in self.desired():
             choices = tuple([None if change.is_removed else change.value for change in current.choices])
             pending = PendingDesired(tag, current.value, current.at_ms, current.site, choices=choices)
@@ -187,22 +191,23 @@ class Shadow:
                 except InvalidPayloadError as error:
                     yield msgspec.structs.replace(pending, fault=str(error))
                     continue
-                if not self.reports_value(tag, target):
+                has_value, version = device_has(tag, target), (current.at_ms, current.site, target)
+                if has_value or (has_value is None and self._reached.get(tag) == version):
+                    self._reached[tag] = version
+                else:
+                    self._reached.pop(tag, None)
                     reason = "" if synced.point.writable else READ_ONLY
                     yield msgspec.structs.replace(pending, target=target, fault=reason)
-
-    def reports_value(self, tag: str, value: Value) -> bool:
-        """Return whether the device reports `value`, allowing for register rounding and the deadband."""
-        reported = self._readings.get(tag, (None, 0))[0]
-        if isinstance(reported, int | float) and isinstance(value, int | float):
-            return abs(reported - value) <= max(
-                abs(value) * ROUNDING_TOLERANCE, self.tags[tag].point.deadband
-            )
-        return reported == value
 
     def reason(self, tag: str) -> str:
         """Return why a tag differs from its desired value, as reported to the peer, or "" if it does not."""
         return self._reasons.get(tag, "")
+
+    @property
+    def has_deadband_delta(self) -> bool:
+        """Whether a difference can end without a report, because its tag has a deadband."""
+        points = (self.tags[tag].point for tag in self._reasons if tag in self.tags)
+        return any(point.deadband or point.deadband_percent for point in points)
 
     @property
     def differing(self) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -12,12 +13,12 @@ from gateway.core.clock import Clock
 from gateway.core.command import CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.conflict_resolution import is_gateway
 from gateway.core.formatting import duration
-from gateway.core.quality import STALE
+from gateway.core.point import Value
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
+from gateway.core.written_values import WrittenValues
 from gateway.features.shadows.shadow import PendingDesired, Shadow, to_json_value
 from gateway.pipeline.translate.command import ParsedCommand
-from gateway.pipeline.translate.payload import sanitise
 
 DONE: Final = frozenset({Outcome.SENT, Outcome.VERIFIED})
 TRANSIENT_CAUSES: Final = frozenset(
@@ -53,6 +54,7 @@ class _WriteAttempt(msgspec.Struct):
     reason: str = ""
     next_ns: int = 0
     done_ns: int = 0  # when the device accepted the value
+    written: Value = None  # the value, if this writer sent it
 
 
 class DesiredWriter:
@@ -66,6 +68,7 @@ class DesiredWriter:
         *,
         commands: Commands,
         read: Callable[[str, str], Reading | None],
+        written: WrittenValues,
         clock: Clock,
         launch: Launch,
         changed: Callable[[Shadow], None],
@@ -80,6 +83,7 @@ class DesiredWriter:
         self._leads: Final = leads
         self._commands: Final = commands
         self._read: Final = read
+        self._written: Final = written
         self._clock: Final = clock
         self._launch: Final = launch
         self._changed: Final = changed
@@ -93,15 +97,28 @@ class DesiredWriter:
         """
         reasons = {}
         differing = set()
-        for pending in shadow.differences():
+        for pending in shadow.differences(partial(self._written.device_has, shadow.device)):
             differing.add(pending.tag)
             reason = pending.fault or _conflict_reason(pending) or self._attempt(shadow, pending, issuer)
             if reason:
                 reasons[pending.tag] = reason
-        for tag, attempt in self._attempts.get(shadow, {}).items():
-            # the device reports the written value
-            attempt.is_over |= attempt.done_ns > 0 and tag not in differing
+        for tag, attempt in list(self._attempts.get(shadow, {}).items()):
+            if attempt.done_ns and not attempt.is_over and tag not in differing:
+                self._on_reached(shadow, tag, attempt)
         return reasons
+
+    def _on_reached(self, shadow: Shadow, tag: str, attempt: _WriteAttempt) -> None:
+        """Report the written value, even within the deadband, and desire it as the device has rounded it."""
+        attempt.is_over = True
+        reading, desired = self._read(shadow.device, tag), shadow.desired_value(tag)
+        if reading is None or desired is None or tag not in shadow.tags:
+            return
+        shadow.store_reading(tag, reading.value, reading.quality)
+        is_current = attempt.wanted == (desired.at_ms, desired.site)
+        is_rounded = attempt.written is not None and attempt.written != reading.value
+        if is_current and is_rounded and self._written.device_has(shadow.device, tag, attempt.written):
+            shadow.set_desired(tag, to_json_value(reading.value), self._clock.wall_ns() // 1_000_000)
+            self.mark_written(shadow, tag)
 
     def remove(self, shadow: Shadow) -> None:
         """Drop the write progress of a shadow that is no longer shared."""
@@ -135,7 +152,7 @@ class DesiredWriter:
         if attempt.is_running:
             return ""
         if attempt.done_ns:
-            return self._check_after_write(shadow.device, pending.tag, attempt)
+            return self._check_after_write(shadow.device, pending, attempt)
         within_ns = shadow.tags[pending.tag].within_ns
         age_ns = now_ns - attempt.since_ns  # a lower bound that holds even if our clock is wrong
         if self._clock.is_synchronised():
@@ -163,15 +180,15 @@ class DesiredWriter:
         self._launch("desired value", self._write(shadow, pending, attempt, issuer, within_ns))
         return attempt.reason
 
-    def _check_after_write(self, device: str, tag: str, attempt: _WriteAttempt) -> str:
+    def _check_after_write(self, device: str, pending: PendingDesired, attempt: _WriteAttempt) -> str:
         """Return the reason to report if a reading after a successful write differs from the desired value,
         or "".
         """
-        reading = self._read(device, tag)
+        reading = self._read(device, pending.tag)
         if reading is None or reading.monotonic_ns <= attempt.done_ns:
             return ""  # not read since the write
-        if reading.quality & STALE or sanitise(reading.value, reading.quality)[0] is None:
-            return ""  # the device's value is unknown, and the reported quality says why
+        if self._written.device_has(device, pending.tag, pending.target) is None:
+            return ""  # the device may still apply it, or the reported quality says why it is unknown
         attempt.is_over = True
         return "the value was written, but the device now reports a different one"
 
@@ -202,12 +219,7 @@ class DesiredWriter:
         now_ns = self._clock.monotonic_ns()
         if result.outcome in DONE:
             attempt.done_ns, attempt.reason = now_ns, ""
-            # adopt the value as rounded for the registers
-            if result.value is not None and result.value != pending.target:
-                shadow.set_desired(
-                    pending.tag, to_json_value(result.value), self._clock.wall_ns() // 1_000_000
-                )
-                self.mark_written(shadow, pending.tag)
+            attempt.written = pending.target
         else:
             attempt.reason = result.reason or result.outcome.value
             attempt.is_over = result.outcome is not Outcome.REJECTED or result.cause not in TRANSIENT_CAUSES

@@ -27,14 +27,18 @@ _Key: TypeAlias = tuple[str, str]  # device and tag
 class _Write:
     """The last write to a tag that may have reached the device."""
 
-    def __init__(self, key: _Key, expected: Value, *, before: Reading | None, is_confirmed: bool) -> None:
-        self.key: Final = key
+    def __init__(
+        self, command: Command, expected: Value, *, before: Reading | None, is_confirmed: bool
+    ) -> None:
+        self.key: Final = (command.device, command.tag)
+        self.command_id: Final = command.id
         self.expected: Final = expected  # as encoded; None after a pulse or a step
         self.is_confirmed: Final = is_confirmed
         self.before: Final = before  # the reading when the write was sent
         self.at_response: Reading | None = None
         self.needs_change = False  # it undoes a write that has not shown yet, so the old value proves nothing
-        self.is_shown = False
+        self.is_shown = False  # by a reading from after it was sent
+        self.changed_nothing = False  # the reading had its value before, and still had it after `within`
         self.ended: Final = asyncio.Event()
         self.timer: asyncio.TimerHandle | None = None
         self.snapshot: Snapshot | None = None
@@ -111,7 +115,7 @@ class WriteTracker:
         if write is None:
             return False
         self._check(write)  # the caller may be handling the very batch that shows the write
-        if write.is_shown:
+        if write.is_shown or write.changed_nothing:
             return False
         reading = self._reading(write.key)
         return not write.ended.is_set() or reading is None or not _is_newer(reading, write.at_response)
@@ -123,11 +127,11 @@ class WriteTracker:
             return None
         return write.expected if self.is_outdated(device, tag) else None
 
-    async def wait_shown(self, device: str, tag: str) -> bool:
+    async def wait_shown(self, device: str, tag: str, *, command_id: str = "") -> bool:
         """Wait until the device shows the last completed write or `within` ends; return whether it does."""
         write = self._writes.get((device, tag))
-        if write is None:
-            return True
+        if write is None or command_id not in {"", write.command_id}:
+            return not command_id
         await write.ended.wait()
         return write.is_shown
 
@@ -139,7 +143,7 @@ class WriteTracker:
         if within_ns is None:  # removed by a reload
             return
         expected = self._encoded(key, command.value) if command.action.operation is Operation.SET else None
-        write = _Write(key, expected, before=before, is_confirmed=outcome.is_confirmed)
+        write = _Write(command, expected, before=before, is_confirmed=outcome.is_confirmed)
         write.at_response = self._image().find(*key)
         previous = self._writes.get(key)
         if previous is not None and not previous.ended.is_set():
@@ -160,7 +164,9 @@ class WriteTracker:
             )
         else:  # a device that reports changes sends nothing if it had the value already
             reading = self._reading(write.key)
-            write.is_shown = reading is not None and is_same_value(reading.value, write.expected)
+            if reading is not None and is_same_value(reading.value, write.expected):
+                write.is_shown = _is_newer(reading, write.before)
+                write.changed_nothing = not write.is_shown
             self._end(write)
         if not write.is_shown:
             self._reads.add(*write.key)

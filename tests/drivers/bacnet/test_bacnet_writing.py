@@ -89,3 +89,12 @@ async def test_nothing_is_written_after_the_deadline_or_to_another_device(site):
     assert (await site.write("plain", 21.0)).startswith("rejected nothing was written: found another device")
     assert not device.writes
     assert not other.writes
+
+
+@in_virtual_time
+async def test_written_tag_is_read_before_its_scan(site):
+    await commandable(site)
+    assert await site.write("plain", 21) == "sent"
+    site.driver.read_tags("ahu", ["plain", "fan"])
+    await sleep(0.1)
+    assert site["plain"] == 21.0

@@ -15,7 +15,7 @@ from gateway.api.users.store import Role
 from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.core.batch import Batch
-from gateway.core.command import CommandResult, Outcome
+from gateway.core.command import Assignment, CommandResult, Outcome, RefusalCause
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from tests.config.kinds import kinds
@@ -78,6 +78,8 @@ class Commands:
 
     def __init__(self) -> None:
         self.seen: list[tuple[str, str, Any, str]] = []
+        self.rejected: list[str] = []
+        self.groups: list[list[Assignment]] = []
         self.result: dict[str, Any] = {"outcome": Outcome.VERIFIED}
 
     def offline_reason(self, device: str) -> str:
@@ -87,6 +89,15 @@ class Commands:
         self.seen.append((device, tag, value, issuer))
         await asyncio.sleep(0)
         return CommandResult(id="1", **self.result)
+
+    async def command_all(self, assignments: list[Assignment], *, issuer: str, role: Role) -> Any:
+        self.groups.append(assignments)
+        self.seen += [(part.device, part.tag, part.value, issuer) for part in assignments]
+        return CommandResult(id="1", **self.result)
+
+    async def reject(self, device: str, tag: str, value: Any, *, issuer: str, reason: str) -> Any:
+        self.rejected.append(reason)
+        return CommandResult(id="1", outcome=Outcome.REJECTED, cause=RefusalCause.VALUE)
 
 
 class Clock:

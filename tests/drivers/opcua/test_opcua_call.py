@@ -9,7 +9,7 @@ from drivers.opcua.services import Role
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
 from gateway.config.load import ConfigErrors
-from gateway.core.command import Outcome, RefusalCause
+from gateway.core.command import CommandResult, Outcome, PartResult, RefusalCause
 from tests.drivers.opcua.served import SITE, ServedSite, Session, point
 
 DOUBLE, INT32, STRING = BuiltInType.DOUBLE, BuiltInType.INT32, BuiltInType.STRING
@@ -73,12 +73,15 @@ def test_arguments_are_checked_before_anything_runs(tmp_path, arguments, status,
     assert site.commands.seen == []
 
 
-def test_method_stops_at_first_failed_command(tmp_path):
+def test_method_is_one_command_with_the_status_of_its_first_failure(tmp_path):
     site = served_site(tmp_path)
-    site.commands.result = {"outcome": Outcome.REJECTED, "cause": RefusalCause.OFFLINE}
+    sent = CommandResult(id="1", outcome=Outcome.SENT)
+    offline = CommandResult(id="2", outcome=Outcome.REJECTED, cause=RefusalCause.OFFLINE)
+    parts = (PartResult(target="press-1/sp", result=sent), PartResult(target="press-1/mode", result=offline))
+    site.commands.result = {"outcome": Outcome.UNKNOWN, "parts": parts}
     result = call(site, "press-1/start()", Variant(DOUBLE, 40.0), Variant(INT32, 2))
     assert (result.status_code, result.output_arguments) == (StatusCode.BadNoCommunication, [])
-    assert len(site.commands.seen) == 1
+    assert len(site.commands.groups) == 1
 
 
 def test_evaluation_error_returns_out_of_range(tmp_path):
@@ -125,20 +128,6 @@ def test_every_device_has_write_method_that_returns_outcome(tmp_path):
     ):
         result = call(site, "press-1/Write()", Variant(STRING, tag), value)
         assert (result.status_code, result.input_argument_results) == (INVALID, argument_results)
-
-
-def test_a_written_value_is_verified_once_it_is_read(tmp_path, monkeypatch):
-    monkeypatch.setattr(built_in, "VERIFY_S", 0.1)
-    site = served_site(tmp_path)
-    site.commands.result = {"outcome": Outcome.SENT}
-    arguments = ("press-1/Write()", Variant(STRING, "sp"), Variant(DOUBLE, 12.0))
-    assert call(site, *arguments).output_arguments == [Variant(STRING, "sent")]
-    site.put("press-1/sp", 12.0)
-    assert call(site, *arguments).output_arguments == [Variant(STRING, "verified")]
-    site.clock.now_ns += 1
-    assert call(site, *arguments).output_arguments == [Variant(STRING, "sent")], (
-        "the value was read before the write"
-    )
 
 
 def test_every_device_has_read_diagnostics_method(tmp_path):

@@ -134,3 +134,17 @@ def test_rejections_are_counted_and_logged_once(site, caplog):
         ("10.0.0.5", "write to 'press-1/temp'"),
         ("10.0.0.5", "write to press-1/sp: above 90 °C"),
     ]
+
+
+def test_limit_that_was_read_as_a_float_can_be_written_back(tmp_path):
+    site = ServedSite(tmp_path, '{"*/sp": {write: true, type: float32}}', SITE.replace("max: 90", "max: 0.1"))
+    items = [
+        structures.WriteValue(
+            node_id=point("press-1/sp"), attribute_id=13, value=DataValue(Variant(BuiltInType.FLOAT, value))
+        )
+        for value in (0.10000000149011612, float("nan"))
+    ]
+    response = site.call_service(structures.WriteRequest(nodes_to_write=items))
+    assert response.results == [StatusCode.Good, StatusCode.BadOutOfRange]
+    assert [value for _, _, value, _ in site.commands.seen] == [0.1]
+    assert site.commands.rejected == ["found nan, expected a finite number"]

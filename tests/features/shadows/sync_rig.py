@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -15,6 +16,7 @@ from gateway.core.errors import LinkError
 from gateway.core.snapshot import Reading
 from gateway.features.shadows.plan import SyncPlan
 from gateway.features.shadows.service import SyncService
+from gateway.pipeline.commands.write_tracker import WriteTracker
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.plan.compiled import Compiled, compile_site
@@ -32,9 +34,13 @@ SET_70 = Command(
 )
 
 
-def compile_config(tmp_path: Path, rule: str = "newest") -> Compiled:
-    (tmp_path / "gateway.yaml").write_text(SITE.replace("RULE", rule))
+def compile_config(tmp_path: Path, rule: str = "newest", text: str = SITE) -> Compiled:
+    (tmp_path / "gateway.yaml").write_text(text.replace("RULE", rule))
     return compile_site(load(tmp_path, kinds()))
+
+
+def _encode(_device: str, _tag: str, value: Any) -> Any:
+    return round(value, 1)
 
 
 class SyncRig:
@@ -55,9 +61,14 @@ class SyncRig:
         self.acknowledged = 0
 
     async def start(self) -> SyncRig:
+        self.written = WriteTracker(
+            image=lambda: self.rig.hub.image, encode=_encode, read_tags=lambda *_: None
+        )
+        self.written.set_site(self.site.site)
         self.service = SyncService(
             commands=self,
             read=self._read,
+            written=self.written,
             publish=self._publish,
             connection=lambda _uplink: self.connection,
             clock=self.rig.clock,
@@ -86,9 +97,16 @@ class SyncRig:
         if self.rejection is not None:
             outcome, cause, reason = self.rejection
             return CommandResult(id="", outcome=outcome, cause=cause, reason=reason)
-        self.writes.append((command.tag, command.value))
-        self.values[command.tag] = command.value
-        return CommandResult(id="", outcome=Outcome.SENT)
+        return await self.send(msgspec.structs.replace(SET_70, tag=command.tag, value=command.value))
+
+    async def send(self, command: Command, takes_s: float = 0) -> CommandResult:
+        async def execute(*_: object) -> CommandResult:
+            await asyncio.sleep(takes_s)
+            self.writes.append((command.tag, command.value))
+            self.values[command.tag] = _encode(command.device, command.tag, command.value)
+            return command.result(Outcome.SENT)
+
+        return await self.written.send(SimpleNamespace(execute=execute), command, lambda: None)
 
     async def _check(self, files: Mapping[str, str]) -> list[str]:
         return []

@@ -44,6 +44,10 @@ def test_shadow_matches_aws_iot() -> None:
         tag: SyncedTag(point=Point(device="d", tag=tag, type=ValueType.INT, writable=True)) for tag in TAGS
     }
     shadow = Shadow("d", PeerSync(SavedSide(State(site="gw/1")), new_site=str), tags)
+
+    def device_has(tag: str, value: object) -> bool:
+        return shadow.reading(tag) == (value, GOOD)
+
     for number, (update, expected) in enumerate(zip(history, moto_states, strict=True)):
         if "desired" in update:
             change = decode(json.dumps(update).encode())
@@ -54,7 +58,7 @@ def test_shadow_matches_aws_iot() -> None:
         actual: dict[str, Any] = {
             "desired": {tag: entry.value for tag, entry in shadow.desired()},
             "reported": {tag: reading[0] for tag in TAGS if (reading := shadow.reading(tag)) is not None},
-            "delta": {difference.tag: difference.value for difference in shadow.differences()},
+            "delta": {difference.tag: difference.value for difference in shadow.differences(device_has)},
         }
         assert {part: section for part, section in actual.items() if section} == {
             part: section for part, section in expected.items() if section

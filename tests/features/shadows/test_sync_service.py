@@ -12,6 +12,7 @@ import pytest
 from gateway.core.command import Outcome, RefusalCause
 from gateway.core.quality import BAD, COMM_LOST
 from tests.disk.faulty import FaultyFileSystem
+from tests.features.shadows.shadow_site import SITE
 from tests.features.shadows.sync_rig import SET_70, STATE, SyncRig, compile_config
 from tests.pipeline.flow.hub_rig import S
 from tests.virtual_time import run
@@ -319,5 +320,54 @@ def test_conflict_rule_decides_when_both_sides_changed_while_disconnected(tmp_pa
         assert await resolve("gateway") == (70, ())
         assert await resolve("cloud") == (90, ())
         assert await resolve("ask") == (None, (70, 90))
+
+    run(main())
+
+
+@pytest.mark.parametrize(
+    ("keys", "before", "desired", "stored"),
+    [
+        ("type: int16, scale: 0.1, deadband: 0.5", 21.0, 21.5, 21.5),
+        ("type: uint16", 45123, 45124, 45124),
+        ("type: int16, scale: 0.1", 21.0, 21.57, 21.6),
+    ],
+)
+def test_desired_value_is_compared_as_it_is_encoded(
+    tmp_path: Path, keys: str, before: float, desired: float, stored: float
+) -> None:
+    async def main() -> None:
+        rig = SyncRig(compile_config(tmp_path, text=SITE.replace("type: uint16, unit: bar", keys)))
+        rig.values["sp"] = before
+        await rig.start()
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": desired}})
+        await rig.seconds(4)
+        assert rig.writes == [("sp", desired)]
+        assert (rig.view().desired, rig.published("reported")["sp"]) == (stored, stored)
+        assert rig.published("delta") == {}
+
+    run(main())
+
+
+def test_desired_value_undoes_a_write_that_was_not_read_yet(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = await SyncRig(compile_config(tmp_path)).start()
+        for value, ago_s in ((80, 1), (50, 0)):
+            rig.receive({"t": rig.now_ms(ago_s), "desired": {"sp": value}})
+            await asyncio.sleep(5)
+        assert rig.writes == [("sp", 80), ("sp", 50)]
+
+    run(main())
+
+
+def test_reached_value_does_not_undo_a_command_in_progress(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = await SyncRig(compile_config(tmp_path)).start()
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": 50}})
+        await rig.seconds(1)
+        sending = asyncio.create_task(rig.send(SET_70, takes_s=5))
+        rig.values["temp"] = 21
+        await rig.seconds(2)
+        await sending
+        assert rig.writes == [("sp", 70)]
 
     run(main())

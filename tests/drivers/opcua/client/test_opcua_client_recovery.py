@@ -381,7 +381,7 @@ def test_only_a_status_that_rules_out_a_change_is_rejected(play):
                     vars(server).update({"write_status": 0, "write_fault": 0, key: StatusCode[name]})
                     result = await client.write("a", 5)
                     assert result.outcome is outcome, (name, key)
-                    assert outcome is Outcome.SENT or name in result.reason
+                    assert name == "Good" or name in result.reason
         server.write_status = 0x80FF_0000  # a vendor's own code
         assert (await client.write("a", 5)).outcome is Outcome.UNKNOWN
 
@@ -455,3 +455,34 @@ def test_notifications_without_a_length_are_decoded():
     for size in range(len(data)):
         with pytest.raises(RemoteProtocolError):
             structures.decode(data[:size])
+
+
+async def write_unsampled(client, server, value):
+    """Write a value that the server has not sampled yet, and request reads as the gateway does."""
+    await shows(client, "a", 1.0)
+    await client.write("a", value)
+    server.values["a"] = number(value)
+    for _ in range(3):
+        client.driver.read_tags(next(iter(client.driver.report(0).devices)).name, ["a"])
+        await asyncio.sleep(0.1)
+    assert client.value("a") == (value, "good")
+
+
+@pytest.mark.parametrize("has_deadbands", [True, False])
+def test_written_value_is_published_once_and_before_its_sample(play, has_deadbands):
+    async def script(client, server):
+        await write_unsampled(client, server, 1.5)
+        server.set("a", 1.5)
+        await asyncio.sleep(10)
+        assert good_values(client, "a") == [1.0, 1.5]
+
+    play(tags("a", a=", scan: slow, deadband: 2, write: {}"), script, has_deadbands=has_deadbands)
+
+
+def test_written_value_that_is_reset_between_samples_does_not_stay(play):
+    async def script(client, server):
+        await write_unsampled(client, server, 5.0)
+        server.values["a"] = number(1.0)
+        await shows(client, "a", 1.0, within_s=4)
+
+    play(tags("a", a=", scan: slow, write: {}"), script)
