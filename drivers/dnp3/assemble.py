@@ -370,6 +370,7 @@ def write_targets(parts: RemoteParts) -> Iterator[tuple[tuple[str, str], Target]
             device=parts.device.name,
             output=_output(tag, tag.write),
             mode=Mode(tag.write.mode),
+            is_repeatable=tag.device_traits().is_repeatable,
             timeout_ns=device.command_timeout_ns,
             read_back=_read_back(parts, point.tag, tag.write),
         )

@@ -137,7 +137,7 @@ def make_server(
     ]
     data = [
         StaticData(
-            outstation.shown,
+            [point for point in outstation.shown if not point.is_command_only],
             stale_ns=parts.stale_ns,
             says=outstation.says,
             now_ns=clock.monotonic_ns,

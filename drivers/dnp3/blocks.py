@@ -12,8 +12,7 @@ from drivers.dnp3.quality import Flags
 from drivers.dnp3.served_point import ServedPoint, cached_flags
 from drivers.dnp3.wire.terms import STATE
 from gateway.core.batch import Batch
-
-_CONVERTED_SINGLY = frozenset({Flags.NONE, Flags.DOUBLE})
+from gateway.core.point_kind import PointKind
 
 
 class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -25,6 +24,7 @@ class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     event_class: int
     deadbands: tuple[float, ...] | None  # in the points' units; None if no point has one
     scales: tuple[float, ...] | None  # None if all are 1
+    is_columnar: bool  # false if a value needs more than a division or a test for zero
 
     @property
     def first(self) -> ServedPoint:
@@ -35,7 +35,7 @@ class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         """Return the flags and values of all points, as `ServedPoint.to_wire` does for one."""
         first, rows = self.first, self.rows
         kind = first.family.flags
-        if kind in _CONVERTED_SINGLY or first.is_tally:
+        if not self.is_columnar:
             return self._each(batch)
         quality, native = batch.quality, batch.native if first.has_native else None
         if isinstance(quality, tuple) or isinstance(native, tuple):
@@ -114,7 +114,15 @@ def build_block(
         event_class=event_class,
         deadbands=deadbands,
         scales=None if {*scales} == {1.0} else scales,
+        is_columnar=all(map(_is_columnar, served)),
     )
+
+
+def _is_columnar(point: ServedPoint) -> bool:
+    kind = point.family.flags
+    if kind is Flags.BINARY or kind is Flags.OUTPUT:
+        return point.divisor is not None or point.conversion.point.kind is PointKind.MEASUREMENT
+    return not (kind is Flags.NONE or kind is Flags.DOUBLE or point.is_tally)
 
 
 def _block_key(entry: tuple[ServedPoint, int, int]) -> tuple[object, ...]:

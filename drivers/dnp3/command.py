@@ -25,11 +25,12 @@ from drivers.dnp3.wire.terms import Function, Status
 from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
 from gateway.client.read_back import ReadBack
 from gateway.core.clock import Clock
-from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.command import Command, CommandResult, Operation, Outcome, RefusalCause
 from gateway.core.point import Value
+from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON
 
 # Limit (DNP3): Commands in progress at one outstation.
-# Beyond: The command is rejected.
+# Beyond: The command waits. CLOSE, TRIP, pulses and selections are rejected.
 COMMANDS_MAX: Final = 16  # in progress per outstation
 COMMANDS, SELECTIONS = command_bounds("dnp3", "outstations")
 
@@ -57,6 +58,7 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     device: str
     output: Output
     mode: Mode = Mode.DIRECT
+    is_repeatable: bool = True  # as in `PointTraits`
     timeout_ns: int = 10_000_000_000
     read_back: ReadBackPoint | None = None
 
@@ -114,6 +116,19 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
             return str(error)
         return ""
 
+    def action_objection(self, target: Target, command: Command) -> str:
+        """Return why the command's pulse cannot be sent exactly, or an empty string if it can."""
+        if command.action.operation is Operation.PULSE:
+            try:
+                build_control(target.output, command.value, command.action)
+            except ValueError as error:
+                return str(error)
+        return ""
+
+    def waits(self, target: Target) -> bool:
+        """Return whether the command waits for a free slot. Switchgear must not move late."""
+        return target.is_repeatable and super().waits(target)
+
     def rounded(self, target: Target, value: Value) -> Value:
         """Return the value rounded to the output's precision."""
         return output_value(target.output, value)
@@ -126,14 +141,14 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
         """Send a SELECT and return the selection or the failure. Return None for a directly operated tag."""
         if target.mode is not Mode.SELECT:
             return None
-        control, pending = build_control(target.output, command.value), _PendingRequest()
+        control, pending = build_control(target.output, command.value, command.action), _PendingRequest()
         return await self._request(command, target, requests.select(control), control, pending) or pending
 
     async def operate(
         self, command: Command, target: Target, selection: _PendingRequest | None
     ) -> CommandResult | None:
         """Operate the output. Return None on success, otherwise the failure."""
-        control = build_control(target.output, command.value)
+        control = build_control(target.output, command.value, command.action)
         if selection is not None:
             request = requests.operate(control, selection=selection)
         elif target.mode is Mode.UNANSWERED:
@@ -163,7 +178,9 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
         return ReadBack(
             watches=self._channels[target.device].intake.gathered.watches,
             column=feedback.column,
-            expected=(2 if value else 1) if feedback.is_double else value,
+            expected=(DOUBLE_ON if value else DOUBLE_OFF)
+            if feedback.is_double
+            else self.rounded(target, value),
             within_ns=feedback.within_ns,
             ask=partial(self._read, target.device, feedback.points),
             waits_first=True,

@@ -12,12 +12,15 @@ import msgspec
 from drivers.dnp3.wire.controls import analog_output, crob
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Operation, Status, TripClose
-from gateway.core.command import Outcome, RefusalCause
+from gateway.core.clock import NS_PER_MS
+from gateway.core.command import SET, Action, Outcome, RefusalCause
+from gateway.core.command import Operation as CommandOperation
 from gateway.core.float32 import as_singles, shortest_singles
 from gateway.core.formatting import range_text
 from gateway.core.point import Value
 
 _SINGLE_VARIATION: Final = 3
+_TIME_MS_MAX: Final = 0xFFFF_FFFF
 _INTEGER_MAX: Final = {1: (1 << 31) - 1, 2: (1 << 15) - 1}  # for variations 1 and 2 of group 41
 
 
@@ -46,7 +49,7 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
     high: float | None = None
 
 
-def build_control(output: Output, value: Value) -> Objects:
+def build_control(output: Output, value: Value, action: Action = SET) -> Objects:
     """Return the control object that writes a value.
 
     Raises ValueError with a user-facing message if it is invalid.
@@ -55,6 +58,8 @@ def build_control(output: Output, value: Value) -> Objects:
         relay = output.on if value == 1 else output.off if value == 0 else None
         if relay is None:
             raise ValueError(f"found {value!r}, expected true or false")
+        if action.operation is CommandOperation.PULSE:
+            relay = _pulse(relay, action.pulse_ns)
         return crob(
             output.index,
             relay.operation,
@@ -76,6 +81,25 @@ def build_control(output: Output, value: Value) -> Objects:
     if value != round(value) or not -limit - 1 <= value <= limit:
         raise ValueError(f"found {value!r}, expected an integer from {-limit - 1} to {limit}")
     return analog_output(output.index, round(value), output.variation)
+
+
+def _pulse(relay: Relay, duration_ns: int | None) -> Relay:
+    """Return the pulse that takes the place of `relay`. Raises ValueError if none is exact."""
+    if relay.operation is Operation.LATCH_OFF:
+        raise ValueError("found a pulse to off, expected one to on, or a tag with op: pulse_off")
+    is_latch = relay.operation is Operation.LATCH_ON
+    if duration_ns is None:
+        if is_latch:
+            raise ValueError("found a pulse without a duration, expected one, or a tag with op: pulse_on")
+        return relay
+    duration_ms, rest_ns = divmod(duration_ns, NS_PER_MS)
+    if rest_ns or not 0 < duration_ms <= _TIME_MS_MAX:
+        raise ValueError(
+            f"found a pulse of {duration_ns / NS_PER_MS} ms, expected an integer from 1 to {_TIME_MS_MAX}"
+        )
+    if relay.operation is Operation.PULSE_OFF:
+        return msgspec.structs.replace(relay, count=1, off_ms=duration_ms)
+    return msgspec.structs.replace(relay, operation=Operation.PULSE_ON, count=1, on_ms=duration_ms)
 
 
 def output_value(output: Output, value: Value) -> Value:

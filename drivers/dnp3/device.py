@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final
 
 from drivers.dnp3.identity import attributes_request, parse_identity
@@ -145,6 +145,14 @@ class Device:
         """Poll all values now on demand, even if the outstation is demoted."""
         if self._is_up and not self._is_paused:
             self._timetable.set("start" if self.health.is_demoted else "integrity", now_ns)
+
+    def read_outputs(self, tags: Collection[str]) -> None:
+        """Read the polled outputs among `tags`, because many outstations report no events for them."""
+        if self._is_up and not self._is_paused and not self.health.is_demoted:
+            outputs = [self.intake.outputs[tag] for tag in tags if tag in self.intake.outputs]
+            polled = [at for at in outputs if self._settings.is_polled(at.family.static, at.index)]
+            self._tasks.add(self._reads.written(polled))
+            self._send_next()
 
     def on_values(self, event: Received) -> list[Received | QualityMark]:
         """Record received values and events, and return what should be passed to the journal."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 import msgspec
@@ -186,6 +186,10 @@ class Dnp3Driver:
         self.endpoint.skip_backoff()
         self.remotes[device].read_now(self._clock.monotonic_ns())
         self._set_timer()
+
+    def read_tags(self, device: str, tags: Collection[str]) -> None:
+        """Read outputs after a write. Implements `TagReader.read_tags`."""
+        self.remotes[device].read_outputs(tags)
 
     def offline_reason(self, device: str) -> str:
         """Return why a device cannot accept commands now, or an empty string if it can."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
-from typing import Annotated, Final, Literal
+from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import Field
 
@@ -13,6 +13,7 @@ from drivers.dnp3.wire.files import NAME_SIZE_MAX
 from gateway.config.model import Name
 from gateway.config.models import Exposed, Exposure
 from gateway.config.scalars import format_choices
+from gateway.core.conversion import WireForm
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
@@ -105,6 +106,8 @@ def server_name(link: str, outstation: str) -> str:
 class Dnp3Exposed(Exposed):
     """One exposed point of an outstation."""
 
+    supports_command_only: ClassVar[bool] = True
+
     at: PointAddressField = Field(
         description="Point type and 0-based index: `bi:4` binary input, `dbi` double-bit input, `bo` binary "
         "output, `ctr` counter, `fctr` frozen counter, `ai` analog input, `fai` frozen analog input, `ao` "
@@ -172,12 +175,17 @@ class Dnp3Exposed(Exposed):
     pulse: bool = Field(
         False,
         description="Whether PULSE_ON without close or trip also writes true, for outputs whose device ends "
-        "the pulse automatically.",
+        "the pulse automatically. Otherwise it is passed on as a pulse, or rejected.",
     )
+
+    def wire_form(self, value_type: ValueType) -> WireForm:  # noqa: ARG002 - `at` alone decides
+        return self.at.family.wire_form(self.scale)
 
     @property
     def effective_class(self) -> int:
         """The configured event class, or the default for the point type."""
+        if self.command_only:
+            return 0
         return default_class(self.at.family) if self.event_class is None else self.event_class
 
     @property
@@ -223,6 +231,9 @@ class Dnp3Exposed(Exposed):
             yield Problem(("write",), f"write for {family}s", "no write: only bo and ao can be controlled")
         if self.pulse and family.key != "bo":
             yield Problem(("pulse",), f"pulse for {family}s", "no pulse: it applies only to bo")
+        for key in ("event_class", "variation", "event_variation", "event_deadband"):
+            if self.command_only and getattr(self, key):
+                yield Problem((key,), f"{key} with command_only", f"no {key}: the output shows no status")
         for key in ("select", "pulse"):
             if getattr(self, key) and not self.write:
                 yield Problem((key,), f"{key} without write", f"write: true, or no {key}")

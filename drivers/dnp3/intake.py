@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.dnp3.point_address import FAMILIES, FAMILY_OF, Family
+from drivers.dnp3.point_address import FAMILIES, FAMILY_OF, Family, PointAddress
 from drivers.dnp3.reading import read_values
 from drivers.dnp3.timestamps import UNSYNCHRONISED_TIME, times_ns
 from drivers.dnp3.wire.objects import Objects
@@ -56,6 +56,12 @@ class Intake:
         self.gathered: Final = EventBatcher(layout, limits=limits, deadbands=deadbands, lasting=lasting)
         self.unmapped: Final = UnmappedPoints(layout.device)
         self.places: Final = {family.key: dict(places.get(family.key, {})) for family in FAMILIES.values()}
+        self.outputs: Final = {  # by tag
+            layout.points[column].tag: PointAddress(family, index)
+            for family in FAMILIES.values()
+            if family.command
+            for index, column in self.places[family.key].items()
+        }
         self._own_types: Final = dict(own_types or {})
 
     def add(

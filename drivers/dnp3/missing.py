@@ -78,6 +78,10 @@ class MissingPoints:
         key = FAMILY_OF[header.group].key
         return PointsToRead({key: {index for index in self._places.get(key, ()) if index in header.indexes}})
 
+    def is_readable(self, key: str, index: int) -> bool:
+        """Return false if the outstation is known not to return this point in a read."""
+        return index not in self._missing.get(key, ()) and index not in self._by_events.get(key, ())
+
     def mark_received(self, received: Received) -> None:
         """Clear the missing state of received points.
 

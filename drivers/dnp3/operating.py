@@ -5,30 +5,19 @@ The gatekeeper authorises each one.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, TypeAlias
 
 from drivers.dnp3.control import NATIVE_PREFIX
 from drivers.dnp3.point_address import FAMILIES
+from drivers.dnp3.received_control import ReceivedControl, convert_analog, convert_relay
 from drivers.dnp3.served_point import ServedPoint
 from drivers.dnp3.wire.controls import with_statuses
 from drivers.dnp3.wire.events import RequestReceived
 from drivers.dnp3.wire.objects import Objects
-from drivers.dnp3.wire.terms import (
-    CLEAR,
-    OPERATION_MASK,
-    QUEUE,
-    TRIP_CLOSE_SHIFT,
-    Function,
-    Operation,
-    Status,
-    TripClose,
-)
+from drivers.dnp3.wire.terms import Function, Status
 from gateway.core.command import CommandResult, Outcome, RefusalCause
-from gateway.core.float32 import shortest_singles
-from gateway.core.point import Value, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 
@@ -38,8 +27,6 @@ CONTROLS: Final = frozenset(
     {Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE, Function.DIRECT_OPERATE_NO_ACK}
 )
 _DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
-_SINGLE: Final = 3  # g41v3
-_INTEGER_TOLERANCE: Final = 1e-6  # tolerance for an integer value after scaling
 
 SendResponse: TypeAlias = Callable[[RequestReceived, Sequence[Objects]], bool]
 """A callback that sends a response. It returns False if the master is no longer waiting for it."""
@@ -47,8 +34,8 @@ OnControlled: TypeAlias = Callable[[Sequence[Objects], Sequence[Status]], None]
 """A callback that is notified of controls and their statuses."""
 Outputs: TypeAlias = Mapping[tuple[int, int], ServedPoint]
 """The writable points, by (command group, index)."""
-Control: TypeAlias = tuple[ServedPoint, Value] | Status
-"""A point and the value to write, or the status that rejects the control."""
+Control: TypeAlias = ReceivedControl | Status
+"""A control for a writable point, or the status for any other point."""
 
 
 class Operator:
@@ -116,13 +103,16 @@ class Operator:
                 if isinstance(control, Status):
                     statuses.append(control)
                     continue
+                if control.status is not Status.SUCCESS:
+                    statuses.append(await self._audit_rejection(control))
+                    continue
                 if any(status is not Status.SUCCESS for status in statuses):
                     statuses.append(Status.SUCCESS)  # no error for this point, but it is not selected
                     continue
-                served, value = control
+                served = control.served
                 point = served.point
                 result = await self._command_service.select(
-                    point.device, point.tag, value, issuer=self._issuer
+                    point.device, point.tag, control.value, issuer=self._issuer, action=control.action
                 )
                 statuses.append(self._status(result, served))
                 if statuses[-1] is Status.SUCCESS:
@@ -150,18 +140,40 @@ class Operator:
                 if isinstance(control, Status):
                     statuses.append(control)
                     continue
-                served, value = control
+                if control.status is not Status.SUCCESS:
+                    statuses.append(await self._audit_rejection(control))
+                    continue
+                served = control.served
                 if is_direct and served.needs_select:
                     statuses.append(Status.NO_SELECT)
                     continue
                 point = served.point
                 result = await self._command_service.command(
-                    point.device, point.tag, value, issuer=self._issuer, selection=next(ids, "")
+                    point.device,
+                    point.tag,
+                    control.value,
+                    issuer=self._issuer,
+                    selection=next(ids, ""),
+                    action=control.action,
                 )
                 statuses.append(self._status(result, served))
         finally:
             self.in_progress -= len(controls)
             self._respond(request, statuses + [Status.UNDEFINED] * (len(controls) - len(statuses)))
+
+    async def _audit_rejection(self, control: ReceivedControl) -> Status:
+        point = control.served.point
+        cause = RefusalCause.OPERATION if control.status is Status.NOT_SUPPORTED else RefusalCause.VALUE
+        await self._command_service.reject(
+            point.device,
+            point.tag,
+            control.value,
+            issuer=self._issuer,
+            reason=control.reason,
+            cause=cause,
+            action=control.action,
+        )
+        return control.status
 
     def _respond(self, request: RequestReceived, statuses: Sequence[Status]) -> bool:
         for status in statuses:
@@ -183,6 +195,7 @@ _STATUSES: Final[Mapping[RefusalCause, Status]] = MappingProxyType(
     {
         RefusalCause.VALUE: Status.OUT_OF_RANGE,
         RefusalCause.NOT_WRITABLE: Status.NOT_SUPPORTED,
+        RefusalCause.OPERATION: Status.NOT_SUPPORTED,
         RefusalCause.BUSY: Status.ALREADY_ACTIVE,
         RefusalCause.OVERTAKEN: Status.CANCELLED,
         RefusalCause.SELECTED: Status.BLOCKED_OTHER_MASTER,
@@ -219,41 +232,7 @@ def _controls(objects: Sequence[Objects], outputs: Outputs) -> Iterator[Control]
             served = outputs.get((header.group, index))
             if served is None:
                 yield Status.NOT_SUPPORTED
-                continue
-            is_binary = header.group == FAMILIES["bo"].command
-            value = _state(served, *fields[:2]) if is_binary else _number(served, header.variation, fields[0])
-            yield value if isinstance(value, Status) else (served, value)
-
-
-def _state(served: ServedPoint, code: int, count: int) -> Value | Status:
-    """Return the value that a CROB writes: true for close and latch on, false for trip and latch off."""
-    trip_close, operation = code >> TRIP_CLOSE_SHIFT, code & OPERATION_MASK
-    if code & (CLEAR | QUEUE) or not count:
-        return Status.NOT_SUPPORTED  # queueing is up to the device, and a count of 0 does nothing
-    if operation not in frozenset(Operation) or trip_close not in frozenset(TripClose):
-        return Status.FORMAT_ERROR
-    if trip_close != TripClose.NUL:
-        if operation not in {Operation.NUL, Operation.PULSE_ON, Operation.LATCH_ON}:
-            return Status.NOT_SUPPORTED
-        state = trip_close == TripClose.CLOSE
-    elif operation in {Operation.LATCH_ON, Operation.LATCH_OFF}:
-        state = operation == Operation.LATCH_ON
-    elif operation == Operation.PULSE_ON and served.takes_pulse and count == 1:
-        state = True
-    else:
-        return Status.NOT_SUPPORTED
-    kind = served.point.type
-    return state if kind is ValueType.BOOL else float(state) if kind is ValueType.FLOAT else int(state)
-
-
-def _number(served: ServedPoint, variation: int, sent: float) -> Value | Status:
-    """Convert an analog output value to the point's unit and type, or return an error status."""
-    if not math.isfinite(sent):
-        return Status.FORMAT_ERROR
-    number = shortest_singles([sent])[0] if variation == _SINGLE else sent
-    if served.scale != 1.0:
-        number *= served.scale
-    if served.point.type is ValueType.FLOAT:
-        return float(number)
-    rounded = round(number)
-    return rounded if abs(rounded - number) < _INTEGER_TOLERANCE else Status.OUT_OF_RANGE
+            elif header.group == FAMILIES["bo"].command:
+                yield convert_relay(served, code=fields[0], count=fields[1], on_ms=fields[2])
+            else:
+                yield convert_analog(served, header.variation, fields[0])

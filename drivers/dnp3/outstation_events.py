@@ -96,7 +96,7 @@ class OutstationEvents:
             entry = self._commanded.get(key)
             if entry is not None:
                 is_binary = entry.shown.family.key == "boc"
-                value = is_on(fields[0]) if is_binary else _number(entry.of, variation, fields[0])
+                value = _state(entry.of, fields[0]) if is_binary else _number(entry.of, variation, fields[0])
                 rows.append((entry.shown, value, OUTCOMES[status], status))
         self._record(rows)
 
@@ -143,6 +143,12 @@ def _rows(objects: Sequence[Objects]) -> Iterator[tuple[tuple[int, int], int, tu
     for header in objects:
         for index, *fields in zip(header.indexes, *header.columns, strict=True):
             yield (header.group, index), header.variation, tuple(fields)
+
+
+def _state(served: ServedPoint, code: int) -> Value:
+    """Return the state that a control code commands, in the form in which other sources command it."""
+    conversion = served.conversion
+    return is_on(code) if conversion.write_problem() else conversion.from_wire(is_on(code))
 
 
 def _number(served: ServedPoint, variation: int, sent: float) -> float:

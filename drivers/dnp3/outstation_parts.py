@@ -108,12 +108,13 @@ def _served_point(site: Site, exposed_point: ExposedPoint, layout: Layout, colum
         event_class=model.effective_class,
         deadband=model.event_deadband,
         only_last=model.events == "last",
-        scale=model.scale,
+        conversion=exposed_point.conversion(model.wire_form(point.type)),
         has_native=isinstance(tag, Dnp3Tag) and tag.at.family.flags is family.flags,
         is_tally=isinstance(tag, ResettableCounterTag),
         is_writable=model.write,
         needs_select=model.select,
         takes_pulse=model.pulse,
+        is_command_only=model.command_only,
     )
 
 
@@ -134,7 +135,7 @@ def _generated_event(
         variation=0,
         event_variation=variation,
         event_class=_exposed_model(noted_event.exposed).class_of(noted_event.note),
-        scale=of.scale,
+        conversion=of.conversion,
         has_native=of.has_native,
         is_tally=of.is_tally,
     )
@@ -147,7 +148,12 @@ def _type_problems(exposed_point: ExposedPoint) -> Iterable[Problem]:
     if (kind in _TEXTS) is not (family.key == "os"):
         expected = "os: for text" if kind in _TEXTS else "bi:, ai: or another type: os is for text"
         yield Problem((*exposed_point.path, "at"), found, expected)
-    elif kind is ValueType.FLOAT and family.key in _STATES | _COUNTERS:
+    elif kind is ValueType.FLOAT and family.key in _COUNTERS:
+        if "scale" not in exposed_point.model.model_fields_set:
+            yield Problem((*exposed_point.path, "at"), found, "scale: with the value of one count, or ai:")
+        elif exposed_point.model.is_clearable:
+            yield Problem((*exposed_point.path, "clear"), found, "no clear, or an expr with result: int")
+    elif kind is ValueType.FLOAT and family.key in _STATES:
         yield Problem((*exposed_point.path, "at"), found, "ai: for a floating-point value")
     elif kind is ValueType.BOOL and family.key not in _STATES:
         yield Problem((*exposed_point.path, "at"), found, "bi:, dbi: or bo: for a boolean")

@@ -14,6 +14,7 @@ from pydantic import PlainValidator, WithJsonSchema
 from drivers.dnp3.quality import Flags
 from gateway.config.scalars import did_you_mean, format_choices, format_value
 from gateway.config.values import fault
+from gateway.core.conversion import WireForm
 from gateway.core.point import ValueType
 from gateway.core.point_kind import PointKind
 
@@ -43,6 +44,16 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
     def kind(self) -> PointKind:
         """The meaning of the type's values."""
         return _KINDS.get(self.flags) or PointKind.of_type(self.value_type)
+
+    def wire_form(self, scale: float = 1.0) -> WireForm:
+        """Return the type's form for conversions. `scale` is the value of one count; states ignore it.
+
+        Analog values are floats, because each request chooses the variation to which they are rounded.
+        """
+        kind = self.kind
+        if kind in {PointKind.SWITCH, PointKind.DOUBLE}:
+            return WireForm(kind=kind, type=self.value_type)
+        return WireForm(kind=kind, type=self.value_type, scale=scale, is_unsigned=kind is PointKind.COUNTER)
 
     @property
     def with_article(self) -> str:

@@ -26,6 +26,12 @@ class PollSettings(msgspec.Struct, frozen=True, kw_only=True):
     time_every_ns: int = 0
     procedure: Procedure = Procedure.LAN
 
+    def is_polled(self, group: int, index: int) -> bool:
+        """Return whether a point of this static group is read periodically."""
+        return bool(self.integrity_ns) or any(
+            points.group == group and index in points.indexes for _name, points, _every_ns in self.reads
+        )
+
     def schedule_polls(self, timetable: Timetable, now_ns: int) -> None:
         """Schedule the periodic requests that follow the start-up integrity poll."""
         for number, every_ns in self.polls.items():

@@ -139,6 +139,11 @@ security:
   a third-party outstation with Secure Authentication: {status: todo, why: "none is available for testing"}
   TLS, address allowlists: {status: done, proof: *wiring}
 
+conversion:
+  double points, pulses, signed counters, outputs that are only commands: {status: done, proof: [tests/drivers/dnp3/test_dnp3_operations.py]}
+  pulse trains and PULSE_OFF from a master: {status: todo, why: "rejected with NOT_SUPPORTED"}
+  a signed counter with `clear` that passes 2^31: {status: todo, why: "treated as a reset, and not ONLINE while the count is negative"}
+
 diagnosis:
   "`gateway explain` for values and commands": {status: done, proof: [tests/drivers/dnp3/test_dnp3_explain.py]}
   human-readable frames, fragments and objects: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_objects.py, tests/drivers/dnp3/wire/test_dnp3_channel.py]}

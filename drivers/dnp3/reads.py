@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from drivers.dnp3.missing import MissingPoints
+from drivers.dnp3.point_address import PointAddress
 from drivers.dnp3.task import Task, Tasks
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
@@ -17,6 +18,7 @@ from gateway.client.device_health import DeviceHealth
 from gateway.core.batch import Cause
 
 _FROZEN_COUNTERS: Final = 21
+_OUTPUTS_PER_READ: Final = 32  # the request fits the smallest fragment that an outstation must accept
 
 
 class Reads:
@@ -30,6 +32,7 @@ class Reads:
         self._tasks: Final = tasks
         self._points: Final = points
         self._classes: set[int] = set()  # classes with an event poll due
+        self._written: dict[PointAddress, None] = {}  # outputs with a read due, oldest first
 
     def clear_due_classes(self) -> None:
         """Clear the due event classes, after a restart or a rejected poll."""
@@ -73,6 +76,23 @@ class Reads:
             return requests.read(header)
 
         return Task(name, make, cause=Cause.CYCLIC, points=points)
+
+    def written(self, outputs: Iterable[PointAddress]) -> Task:
+        """Return a task that reads the status of these outputs and of any others that are due."""
+        readable = [at for at in outputs if self._points.is_readable(at.family.key, at.index)]
+        self._written.update(dict.fromkeys(readable))
+
+        def make() -> Request | None:
+            due = list(self._written)
+            self._written = dict.fromkeys(due[_OUTPUTS_PER_READ:])
+            headers = [codec.span(at.family.static, at.index, at.index) for at in due[:_OUTPUTS_PER_READ]]
+            return requests.read(*headers) if headers else None
+
+        def done(_response: ResponseComplete) -> None:
+            if self._written:
+                self._tasks.add(self.written(()))
+
+        return Task("written outputs", make, done=done, is_optional=True)
 
     def freeze(self, *, clear: bool) -> Task:
         """Return a task that freezes the counters and then reads the frozen values."""

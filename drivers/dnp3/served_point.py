@@ -12,7 +12,9 @@ from drivers.dnp3.point_address import Family
 from drivers.dnp3.quality import Flags, quality_to_flags
 from drivers.dnp3.wire.terms import DOUBLE_SHIFT, STATE, DoubleBit, Flag
 from gateway.core import quality as q
+from gateway.core.conversion import Conversion
 from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.core.point_kind import PointKind
 from gateway.core.quality import Quality
 from gateway.pipeline.flow.resettable_counters import COUNTER_RESTARTED
 
@@ -21,7 +23,6 @@ _all_flags: Final = lru_cache(maxsize=4096)(
 )  # a plant has many values but few distinct qualities
 _ONLINE: Final = int(Flag.ONLINE)
 _DOES_NOT_FIT: Final = q.BAD | q.OVERFLOW
-_STATES: Final = frozenset(DoubleBit)
 
 
 class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, eq=False):
@@ -37,12 +38,22 @@ class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     event_class: int = 0  # 0: no events
     deadband: float = 0.0
     only_last: bool = False
-    scale: float = 1.0  # value of one count on the wire, in the point's unit
+    conversion: Conversion
+    divisor: float | None = None  # derived: see `Conversion.divisor`
     has_native: bool = False  # its native flags are DNP3 flags of the same kind
     is_tally: bool = False  # a resettable counter that counts from its last clear
     is_writable: bool = False
     needs_select: bool = False
-    takes_pulse: bool = False
+    takes_pulse: bool = False  # PULSE_ON writes true, because the device ends the pulse
+    is_command_only: bool = False
+
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self, "divisor", self.conversion.divisor())
+
+    @property
+    def scale(self) -> float:
+        """The value of one count on the wire, in the point's unit."""
+        return self.conversion.wire.scale
 
     def to_wire(self, value: Value, quality: Quality, native: int | None) -> tuple[int, Any]:
         """Convert a value to (flags, value) for DNP3. For binary types, the state is in the flags.
@@ -55,31 +66,33 @@ class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, eq=False):
         native_flags = native if self.has_native else None
         if kind is Flags.NONE:
             return cached_flags(quality, kind, native_flags), _octets(value)
+        if self.divisor is None:
+            converted, quality = self.conversion.to_wire(value, quality)
+            if converted is None and value is not None:
+                native_flags = None  # they describe a value that is not sent
+            value = converted
+        elif self.divisor != 1.0 and isinstance(value, int | float):
+            value /= self.divisor
         if kind is Flags.BINARY or kind is Flags.OUTPUT:
             return cached_flags(quality, kind, native_flags) | (STATE if value else 0), 0
         if kind is Flags.DOUBLE:
-            state = DoubleBit.ON if value is True else DoubleBit.OFF if value is False else value
-            if state not in _STATES:
+            if not isinstance(value, int):
                 quality = q.worst(quality, _DOES_NOT_FIT) if q.is_good(quality) else quality
-                state = DoubleBit.INDETERMINATE
-            return cached_flags(quality, kind, native_flags) | int(state) << DOUBLE_SHIFT, 0
-        number = self._apply_scale(value)
-        if kind is Flags.COUNTER and number < 0:  # it would wrap to about 4 billion on the wire
-            return cached_flags(_DOES_NOT_FIT, kind, None), 0
+                value = int(DoubleBit.INDETERMINATE)
+            return cached_flags(quality, kind, native_flags) | value << DOUBLE_SHIFT, 0
         flags = cached_flags(quality, kind, native_flags)
         if self.is_tally and native == COUNTER_RESTARTED:
             flags |= Flag.DISCONTINUITY
-        return flags, number
+        return flags, value if isinstance(value, int | float) else 0
 
     def _convert_command_event(self, value: Value, status: int) -> tuple[int, Any]:
         """Convert a command event, in which the control status takes the place of the flags."""
-        if self.family.value_type is ValueType.BOOL:
+        is_binary = self.family.value_type is ValueType.BOOL
+        if not is_binary or self.conversion.point.kind is PointKind.DOUBLE:
+            value, _ = self.conversion.to_wire(value, q.GOOD)
+        if is_binary:
             return status | (STATE if value else 0), 0
-        return status, self._apply_scale(value)
-
-    def _apply_scale(self, value: Value) -> int | float:
-        number = value if isinstance(value, int | float) else 0
-        return number if self.scale == 1.0 else number / self.scale
+        return status, value if isinstance(value, int | float) else 0
 
 
 def _octets(value: Value) -> bytes:

@@ -117,8 +117,13 @@ class Dnp3Tag(Tag):
         )
 
     @property
+    def selects(self) -> bool:
+        """Whether every command is sent as select-before-operate."""
+        return self.write is not None and self.write.mode == "sbo"
+
+    @property
     def is_switch(self) -> bool:
-        return super().is_switch or (self.write is not None and self.write.mode == "sbo")
+        return super().is_switch or self.selects
 
     @property
     def jump_flags(self) -> int:

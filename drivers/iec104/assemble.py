@@ -16,7 +16,7 @@ from drivers.iec104.device import Device, PollSettings
 from drivers.iec104.driver import Iec104Driver
 from drivers.iec104.intake import Intake
 from drivers.iec104.link import Iec104Link
-from drivers.iec104.tag import PULSES, Iec104Tag
+from drivers.iec104.tag import Iec104Tag
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.describe import describe_for_frame_log
 from drivers.iec104.wire.elements import Freeze
@@ -30,7 +30,7 @@ from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.values import HostPort, duration_text
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
-from gateway.core.formatting import format_count
+from gateway.core.formatting import first_few, format_count
 from gateway.core.frames import FrameLog
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
@@ -65,6 +65,18 @@ class LinkParts(msgspec.Struct, frozen=True):
     def layouts(self) -> tuple[Layout, ...]:
         """The layout of each station."""
         return tuple(station.layout for station in self.stations)
+
+    def unread_tags(self) -> Iterable[Problem]:
+        """Yield a warning for each station whose counters the gateway never requests."""
+        for station in self.stations:
+            columns = station.objects.get("counter", {}).values()
+            if columns and "counters" not in station.device.model.model_fields_set:
+                names = first_few([station.layout.points[column].tag for column in columns], 3)
+                yield Problem(
+                    station.device.path,
+                    f"counters that have no value until the station sends them ({names})",
+                    "counters: {every: 15m} on the device, or counters: null if it sends them unsolicited",
+                )
 
     def reports(self) -> str:
         """Return a human-readable summary of the link's traffic, for the plan."""
@@ -269,7 +281,9 @@ def write_targets(station: StationParts) -> Iterable[tuple[tuple[str, str], Targ
                 address=write.at or tag.at,
                 type_id=command,
                 selects=write.mode == "select",
-                qualifier=PULSES[write.pulse] if write.qualifier is None else write.qualifier,
+                forwards_selection=write.selection == "station",
+                is_repeatable=tag.device_traits().is_repeatable,
+                qualifier=write.effective_qualifier,
                 timeout_ns=write.timeout_ns or device.command_timeout_ns,
                 waits_for_end=write.termination == "wait",
                 low=low,

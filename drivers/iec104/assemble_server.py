@@ -26,7 +26,7 @@ from gateway.core.point import Layout, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 
-_STATES: Final = frozenset({"single", "double", "step", "bitstring", "counter", "packed_single"})
+_STATES: Final = frozenset({"single", "double", "step", "bitstring", "packed_single"})
 _TEXTS: Final = frozenset({ValueType.STRING, ValueType.BYTES})
 _KIND: Final = "iec104"
 ObjectKey: TypeAlias = tuple[str, int, int]
@@ -179,12 +179,13 @@ def _build_served_object(
         family=model.type.family,
         event_type=event_type_of(model.type.family, model.type.type_id),
         plain_type=type_without_timestamp(model.type.family, model.type.type_id),
-        send=Send(model.send),
+        send=Send.REQUEST if model.command_only else Send(model.send),
         group=model.group,
-        scale=model.scale,
+        conversion=exposed.conversion(model.wire_form(exposed.declared.type)),
         has_native=device is not None and device.driver == _KIND,
         command_address=(model.command_at or model.at) if model.write else 0,
         needs_select=model.select,
+        is_command_only=model.command_only,
     )
 
 
@@ -203,6 +204,9 @@ def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
     actual = f"{exposed.point.name}, a {kind.value}, as {model.type}"
     if kind in _TEXTS:
         yield Problem((*exposed.path, "type"), actual, "a numeric or state point: no ASDU type carries text")
+    elif kind is ValueType.FLOAT and model.type.family.name == "counter":
+        if "scale" not in model.model_fields_set:
+            yield Problem((*exposed.path, "type"), actual, "scale: with the value of one count, or float")
     elif kind is ValueType.FLOAT and model.type.family.name in _STATES:
         yield Problem(
             (*exposed.path, "type"), actual, "float, scaled or normalized for a floating-point value"
@@ -213,7 +217,8 @@ def _clashes(
     obj: ServedObject, exposed: ExposedPoint, by_address: dict[ObjectKey, ExposedPoint]
 ) -> Iterable[Problem]:
     """Yield a problem if two objects, or two commands, share an address within a station."""
-    for key, address in (("at", obj.address), ("command_at", obj.command_address)):
+    value_address = 0 if obj.is_command_only else obj.address
+    for key, address in (("at", value_address), ("command_at", obj.command_address)):
         first = by_address.setdefault((key, obj.common_address, address), exposed) if address else exposed
         if first is not exposed:
             text = f"{exposed.point.name} at {address}, which {first.point.name} already uses"

@@ -14,7 +14,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from drivers.iec104.information import COMMAND_OF, SWITCHES, TIMED, Columns
+from drivers.iec104.information import COMMAND_OF, TIMED, Columns
 from drivers.iec104.intake import Intake
 from drivers.iec104.rejections import describe_command_rejection
 from drivers.iec104.timestamps import Zone
@@ -24,7 +24,7 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
 from gateway.client.read_back import ReadBack
 from gateway.core.clock import UNSYNCHRONISED, Clock
-from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.command import Action, Command, CommandResult, Operation, Outcome, RefusalCause
 from gateway.core.float32 import as_singles, shortest_singles
 from gateway.core.formatting import range_text
 from gateway.core.point import Value
@@ -58,6 +58,8 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     address: int
     type_id: int
     selects: bool = False
+    forwards_selection: bool = True  # false: the gateway holds the selections of its clients
+    is_repeatable: bool = True  # as in `PointTraits`
     qualifier: int = 0
     timeout_ns: int = 10_000_000_000
     waits_for_end: bool = False
@@ -67,10 +69,13 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     column: int | None = None  # column in which the station reports the written value
     reported_at: int | None = None  # address of the object that reports the written value
 
-    @property
-    def is_switch(self) -> bool:
-        """Whether this is a switching command, which is never queued behind other commands."""
-        return self.selects or COMMAND_OF[self.type_id].name in SWITCHES
+    def for_action(self, action: Action) -> Target:
+        """Return the target with the qualifier of a pulse. A qualifier on the tag takes precedence."""
+        if action.operation is not Operation.PULSE or self.qualifier:
+            return self
+        return msgspec.structs.replace(
+            self, qualifier=e.Pulse.LONG if action.is_long_pulse else e.Pulse.SHORT
+        )
 
 
 _STATES: Final[Mapping[str, tuple[str, Mapping[float, int]]]] = {
@@ -138,7 +143,7 @@ class _Pending:
         self.sent = columns if must_match else None
 
 
-class StationCommands(DeviceCommands[Target, bool]):
+class StationCommands(DeviceCommands[Target, Action]):
     """The commands of one link. The driver passes it every received ASDU that has a command type."""
 
     def __init__(
@@ -223,37 +228,44 @@ class StationCommands(DeviceCommands[Target, bool]):
             return str(error)
         return ""
 
+    def action_objection(self, target: Target, command: Command) -> str:  # noqa: ARG002 - true of any object
+        """Return why the command's pulse cannot be sent exactly, or "" if it can."""
+        if command.action.pulse_ns is None:
+            return ""
+        return "found a pulse with a duration, expected one without: the station defines the duration"
+
     def rounded(self, target: Target, value: Value) -> Value:
         """Return `value` rounded to the command's type; see `DeviceCommands.rounded`."""
         return set_point_value(target, value)
 
     def waits(self, target: Target) -> bool:
-        """Return whether the command queues behind others. Set-points do; switching commands do not."""
-        return not target.is_switch
+        """Return whether the command waits for a free slot. Switchgear must not move late."""
+        return target.is_repeatable and super().waits(target)
 
     def needs_selection(self, target: Target) -> bool:
         """Return whether the target is configured for select-before-operate."""
         return target.selects
 
-    async def select(self, command: Command, target: Target) -> bool | CommandResult | None:
+    async def select(self, command: Command, target: Target) -> Action | CommandResult | None:
         """Select the object. The station decides how long the selection lasts."""
         if COMMAND_OF[target.type_id].name == "bitstring":
             return None  # a bitstring command has no select bit
-        return await self._activate(command, target, select=True) or True
+        if not target.forwards_selection:
+            return None
+        return await self._activate(command, target, select=True) or command.action
 
     async def operate(
         self,
         command: Command,
         target: Target,
-        selection: bool | None,  # noqa: ARG002, FBT001 - the station keeps track of the selection
+        selection: Action | None,  # noqa: ARG002 - the station keeps track of the selection
     ) -> CommandResult | None:
         """Execute the command. Return None if the station confirmed it and, where required, terminated it."""
         return await self._activate(command, target, select=False)
 
-    # as above
-    async def cancel(self, target: Target, value: Value, selection: bool) -> None:  # noqa: ARG002, FBT001
+    async def cancel(self, target: Target, value: Value, selection: Action) -> None:
         """Send a deactivation to cancel the selection. The station's response is ignored."""
-        columns = elements(target, value, select=True)
+        columns = elements(target.for_action(selection), value, select=True)
         await self._request(target, columns, Cause.DEACTIVATION, target.timeout_ns)
 
     def read_back(self, target: Target, value: Value) -> ReadBack | None:
@@ -287,7 +299,7 @@ class StationCommands(DeviceCommands[Target, bool]):
         if (target.common_address, target.type_id, target.address) in self._pending:
             reason = "a command for the same object is in progress"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.BUSY)
-        columns = elements(target, command.value, select=select)
+        columns = elements(target.for_action(command.action), command.value, select=select)
         left_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
         if left_ns <= 0:
             return command.result(Outcome.EXPIRED, "the command expired before it was sent")
@@ -338,7 +350,7 @@ class StationCommands(DeviceCommands[Target, bool]):
                 del self._pending[key]
 
 
-Executor: TypeAlias = CommandExecutor[Target, bool]
+Executor: TypeAlias = CommandExecutor[Target, Action]
 
 
 def _value_and_select(type_id: int, columns: Columns) -> tuple[object, bool]:

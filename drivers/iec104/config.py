@@ -94,8 +94,8 @@ class Iec104Device(Device):
         1,
         ge=1,
         le=32,
-        description="Maximum number of commands in progress at the station. Further set-points are queued; "
-        "further switching commands are rejected as busy.",
+        description="Maximum number of commands in progress at the station. Further ones wait, except "
+        "double commands, steps, pulses and selections, which are rejected as busy.",
     )
 
     def station(self) -> str:

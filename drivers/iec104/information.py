@@ -33,6 +33,7 @@ from drivers.iec104.quality import (
 from drivers.iec104.wire import elements as e
 from drivers.iec104.wire.terms import TypeId as T
 from gateway.core import quality as q
+from gateway.core.conversion import WireForm
 from gateway.core.float32 import SINGLE_MAX, SINGLE_OVER, shortest_singles
 from gateway.core.point import Value, ValueType
 from gateway.core.point_kind import PointKind
@@ -42,6 +43,8 @@ from gateway.core.quality import Quality
 FAMILY_BITS_SHIFT: Final = 8
 Columns: TypeAlias = tuple[tuple[Any, ...], ...]
 _NO_NUMBER: Final = q.BAD | q.INVALID
+_FRACTION_MAX: Final = 1 - 1 / e.NORMALIZED_UNIT
+_FULL_SCALE_MAX: Final = 1 + 0.5 / e.NORMALIZED_UNIT  # still rounds to 100 %
 _KINDS: Final = {
     "single": PointKind.SWITCH,
     "double": PointKind.DOUBLE,
@@ -90,6 +93,15 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
     def kind(self) -> PointKind:
         """The meaning of the family's values and commands."""
         return _KINDS.get(self.name, PointKind.MEASUREMENT)
+
+    def wire_form(self, scale: float = 1.0) -> WireForm:
+        """Return the family's form for conversions. `scale` is the value of 1 on the wire."""
+        if self.name == "normalized":
+            unit = e.NORMALIZED_UNIT
+            return WireForm(kind=self.kind, type=ValueType.INT, scale=scale / unit, full_scale=unit)
+        return WireForm(
+            kind=self.kind, type=self.value_type, scale=scale, is_single=self.name == "float", is_strict=True
+        )
 
     @property
     def types(self) -> tuple[int, ...]:
@@ -214,8 +226,7 @@ def _write_single(value: Value, quality: Quality, native: int) -> tuple[Any, ...
 
 
 def _write_double(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
-    state = e.DoublePoint.OFF + value if isinstance(value, bool) else _to_int(value, 0, 3)
-    return (state | descriptor(quality, allowed=POINT_FLAGS, own=native),)
+    return (_to_int(value, 0, 3) | descriptor(quality, allowed=POINT_FLAGS, own=native),)
 
 
 def _write_step(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
@@ -230,7 +241,10 @@ def _int_writer(low: int, high: int) -> Callable[[Value, Quality, int], tuple[An
 def _write_normalized(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
     if isinstance(value, str | bytes | list | dict):
         raise ValueError(f"found {value!r}, expected a number from -1 to 1")
-    return e.nva(0.0 if value is None else value), descriptor(quality, own=native)
+    fraction = value or 0.0
+    if _FRACTION_MAX < fraction <= _FULL_SCALE_MAX:  # 100 % is sent as the highest value
+        fraction = _FRACTION_MAX
+    return e.nva(fraction), descriptor(quality, own=native)
 
 
 def _write_float(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
@@ -245,7 +259,8 @@ def _write_counter(value: Value, quality: Quality, native: int) -> tuple[Any, ..
     """Return the elements of a counter. A value that exceeds 32 bits wraps around."""
     if value is not None and not isinstance(value, int | float):
         raise ValueError(f"found {value!r}, expected a number")
-    wrapped = (int(value or 0) + 0x8000_0000) % 0x1_0000_0000 - 0x8000_0000
+    count = int(round(value or 0, 3))  # complete counts only, but 0.3 / 0.1 is 3
+    wrapped = (count + 0x8000_0000) % 0x1_0000_0000 - 0x8000_0000
     return wrapped, counter_flags(quality, own=native) | native >> FAMILY_BITS_SHIFT & e.COUNTER_SEQUENCE_MASK
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final, TypeAlias
@@ -12,11 +11,12 @@ import msgspec
 from drivers.iec104.information import COMMAND_OF
 from drivers.iec104.served import ServedObject
 from drivers.iec104.wire.asdu import Asdu
-from drivers.iec104.wire.elements import LAYOUTS, NORMALIZED_UNIT, SELECT, STATE_MASK, DoublePoint
+from drivers.iec104.wire.elements import LAYOUTS, QOC_MASK, QOC_SHIFT, SELECT, SPI, STATE_MASK, Pulse
 from drivers.iec104.wire.terms import Cause
-from gateway.core.command import CommandResult, Outcome, RefusalCause
-from gateway.core.float32 import shortest_singles
-from gateway.core.point import Value, ValueType
+from gateway.core.command import SET, Action, CommandResult, Operation, Outcome, RefusalCause
+from gateway.core.conversion import ConversionError, step_operation
+from gateway.core.point import Value
+from gateway.core.point_kind import PointKind, PointTraits
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 
@@ -37,6 +37,7 @@ class Selection(msgspec.Struct, eq=False):
 
     type_id: int
     value: Value
+    action: Action
     until_ns: int
     id: str = ""
 
@@ -71,19 +72,48 @@ class CommandHandler:
 
     def handle(self, asdu: Asdu, served: ServedObject) -> None:
         """Handle an activation or deactivation for an object that accepts this command type."""
-        value = commanded_value(asdu, served)
         if asdu.cause == Cause.DEACTIVATION:
             self._deactivate(asdu, served)
-        elif value is None:
-            self._reject(asdu, _REASONS[RefusalCause.VALUE])
-        elif asdu.test:  # a test command is confirmed but not executed
-            self._reply(asdu, Cause.ACTIVATION_CONFIRMATION)
         elif self.in_progress >= IN_PROGRESS_MAX or len(self._selections) >= IN_PROGRESS_MAX:
             self._reject(asdu, TOO_MANY_COMMANDS)
-        elif is_select(asdu):
-            self._select(asdu, served, value)
         else:
-            self._execute(asdu, served, value)
+            self._activate(asdu, served)
+
+    def _activate(self, asdu: Asdu, served: ServedObject) -> None:
+        conversion = served.conversion
+        sent, action = _decode(asdu, conversion.point)
+        try:
+            value = conversion.from_wire(sent, action)
+        except ConversionError as error:
+            self.in_progress += 1
+            self._launch("iec104 reject", self._audit_rejection(asdu, served, sent, action, str(error)))
+            return
+        action = conversion.action_from_wire(action)
+        if asdu.test:  # a test command is confirmed but not executed
+            self._reply(asdu, Cause.ACTIVATION_CONFIRMATION)
+        elif is_select(asdu):
+            self._select(asdu, served, value, action)
+        else:
+            self._execute(asdu, served, value, action)
+
+    async def _audit_rejection(
+        self, asdu: Asdu, served: ServedObject, sent: Value, action: Action, reason: str
+    ) -> None:
+        point, cause = served.point, served.conversion.refusal_cause()
+        try:
+            if not asdu.test:
+                await self._command_service.reject(
+                    point.device,
+                    point.tag,
+                    sent,
+                    issuer=self._issuer,
+                    reason=reason,
+                    cause=cause,
+                    action=action,
+                )
+        finally:
+            self.in_progress -= 1
+            self._reject(asdu, _REASONS[cause])
 
     def _reject(self, asdu: Asdu, reason: str) -> None:
         self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=True, reason=reason)
@@ -106,9 +136,9 @@ class CommandHandler:
 
     # Select before operate
 
-    def _select(self, asdu: Asdu, served: ServedObject, value: Value) -> None:
+    def _select(self, asdu: Asdu, served: ServedObject, value: Value, action: Action) -> None:
         self._drop_selection(served)  # a new selection replaces the previous one
-        selection = Selection(asdu.type_id, value, self._now_ns() + self._select_ns)
+        selection = Selection(asdu.type_id, value, action, self._now_ns() + self._select_ns)
         self._selections[served] = selection
         self.in_progress += 1
         self._launch("iec104 select", self._request_selection(asdu, served, selection))
@@ -119,7 +149,7 @@ class CommandHandler:
         result: CommandResult | None = None
         try:
             result = await self._command_service.select(
-                point.device, point.tag, selection.value, issuer=self._issuer
+                point.device, point.tag, selection.value, issuer=self._issuer, action=selection.action
             )
             is_selected = result.outcome is Outcome.ACCEPTED
             if is_selected:
@@ -151,9 +181,9 @@ class CommandHandler:
 
     # Execute
 
-    def _execute(self, asdu: Asdu, served: ServedObject, value: Value) -> None:
+    def _execute(self, asdu: Asdu, served: ServedObject, value: Value, action: Action) -> None:
         selection = self._selections.get(served)
-        fits = selection is None or (selection.id and selection.value == value)
+        fits = selection is None or (selection.id and (selection.value, selection.action) == (value, action))
         is_selected = selection is not None and selection.until_ns > self._now_ns()
         if not fits or (served.needs_select and not is_selected):
             self._drop_selection(served)
@@ -162,10 +192,10 @@ class CommandHandler:
         if selection is not None:
             del self._selections[served]
         self.in_progress += 1
-        self._launch("iec104 command", self._send_to_device(asdu, served, value, selection))
+        self._launch("iec104 command", self._send_to_device(asdu, served, value, action, selection))
 
     async def _send_to_device(
-        self, asdu: Asdu, served: ServedObject, value: Value, selection: Selection | None
+        self, asdu: Asdu, served: ServedObject, value: Value, action: Action, selection: Selection | None
     ) -> None:
         """Execute a command and confirm it according to its outcome.
 
@@ -183,6 +213,7 @@ class CommandHandler:
                 value,
                 issuer=self._issuer,
                 selection="" if selection is None else selection.id,
+                action=action,
             )
         finally:
             self.in_progress -= 1
@@ -198,6 +229,7 @@ class CommandHandler:
 _REASONS: Final[Mapping[RefusalCause, str]] = MappingProxyType(
     {
         RefusalCause.VALUE: "a value that the point cannot have",
+        RefusalCause.OPERATION: "an operation that the point cannot perform",
         RefusalCause.BUSY: "busy with another command",
         RefusalCause.SELECTED: "selected by somebody else",
         RefusalCause.NOT_SELECTED: "not selected, or for another value",
@@ -227,30 +259,22 @@ def is_select(asdu: Asdu) -> bool:
     return bool(asdu.columns[1 if has_qos else 0][0] & SELECT)
 
 
-def commanded_value(asdu: Asdu, served: ServedObject) -> Value:
-    """Return the value that a command writes, converted to the point's type, or None if it is
-    not permitted.
+def _decode(asdu: Asdu, target: PointTraits) -> tuple[Value, Action]:
+    """Return the value of a command in its wire form, and its action: §7.2.6.15 to §7.2.6.17."""
+    kind, raw = COMMAND_OF[asdu.type_id].kind, asdu.columns[0][0]
+    if kind is PointKind.SWITCH:
+        qualifier = raw >> QOC_SHIFT & QOC_MASK
+        if qualifier in {Pulse.SHORT, Pulse.LONG} and not _drives_switchgear(target):
+            return bool(raw & SPI), Action(Operation.PULSE, is_long_pulse=qualifier == Pulse.LONG)
+        return bool(raw & SPI), SET
+    if kind is PointKind.STEP:
+        return raw & STATE_MASK, Action(step_operation(raw & STATE_MASK) or Operation.SET)
+    return (raw & STATE_MASK if kind is PointKind.DOUBLE else raw), SET
+
+
+def _drives_switchgear(target: PointTraits) -> bool:
+    """Return whether the tag's own settings turn on and off into CLOSE and TRIP, or a double command.
+
+    These are `set` whatever their qualifier, because the device times the pulse of its coils.
     """
-    family, raw = COMMAND_OF[asdu.type_id].name, asdu.columns[0][0]
-    kind = served.point.type
-    if family in {"single", "double", "step"}:
-        state = raw & (1 if family == "single" else STATE_MASK)
-        if family != "single" and state not in {1, 2}:  # §7.2.6.16 and §7.2.6.17
-            return None
-        if kind is ValueType.BOOL:
-            return bool(state) if family == "single" else state == DoublePoint.ON
-        return float(state) if kind is ValueType.FLOAT else state
-    number = raw / NORMALIZED_UNIT if family == "normalized" else raw
-    if family == "float":
-        if not math.isfinite(number):
-            return None
-        number = shortest_singles([number])[0]
-    if served.scale != 1.0:
-        number *= served.scale
-    if kind is ValueType.FLOAT:
-        return float(number)
-    rounded = round(number)
-    return rounded if abs(rounded - number) < _INTEGER_TOLERANCE else None
-
-
-_INTEGER_TOLERANCE: Final = 1e-6  # rounding error that is tolerated in an integer after scaling
+    return not (target.is_repeatable or target.can_pulse or target.command_kind is PointKind.DOUBLE)

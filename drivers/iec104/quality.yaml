@@ -106,7 +106,8 @@ controlled station:
   reset process: {status: done, how: "rejected, or accepted with qualifier 1", proof: *served}
   direct and select-before-operate commands of every type, confirmed with the device's result: {status: done, proof: [tests/system/test_iec104_server.py, tests/drivers/iec104/test_iec104_controlled_commands.py]}
   selection timeout, deactivation, selections end with their connection: {status: done, proof: &commands [tests/drivers/iec104/test_iec104_controlled_commands.py]}
-  pulse duration (QU), QL: {status: todo, why: "accepted and ignored: the device's configuration applies instead"}
+  pulses of single commands, steps, objects that are only commands: {status: done, how: "passed on or rejected", proof: [tests/drivers/iec104/test_iec104_operations.py]}
+  QL, QU above 3, QU of double and step commands: {status: todo, why: "accepted and ignored: the tag's configuration applies instead"}
   commands with an old time tag: {status: done, how: "rejected; while the gateway's clock is not synchronised, all time-tagged commands are rejected", proof: *commands}
   unknown type, cause, common address and object address: {status: done, proof: *served}
   floods, half-open connections, repeated reconnects, commands while data transfer is stopped: {status: done, proof: *served}

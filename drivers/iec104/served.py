@@ -13,6 +13,7 @@ from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import TypeId
 from gateway.core import quality as q
+from gateway.core.conversion import Conversion
 from gateway.core.point import Layout, Point, Value
 from gateway.core.quality import Quality
 
@@ -47,10 +48,15 @@ class ServedObject(msgspec.Struct, frozen=True, kw_only=True):
     plain_type: int | None  # type for responses, without a timestamp; None: sent only in events
     send: Send = Send.SPONTANEOUS
     group: int = 0  # interrogation group, or counter interrogation group for a counter
-    scale: float = 1.0  # value of one wire unit in the point's unit
+    conversion: Conversion
+    divisor: float | None = None  # derived: see `Conversion.divisor`
     has_native: bool = False  # whether its native flags come from IEC 60870-5
     command_address: int = 0  # 0: read-only
     needs_select: bool = False
+    is_command_only: bool = False
+
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self, "divisor", self.conversion.divisor())
 
     @property
     def is_counter(self) -> bool:
@@ -58,8 +64,13 @@ class ServedObject(msgspec.Struct, frozen=True, kw_only=True):
         return self.family.name == "counter"
 
     def on_wire(self, value: Value) -> Value:
-        """Convert a value to wire units."""
-        return value / self.scale if self.scale != 1.0 and isinstance(value, int | float) else value
+        """Convert a good value to wire units. The result is None if it has no equivalent."""
+        divisor = self.divisor
+        if divisor == 1.0:
+            return value
+        if divisor is None:
+            return self.conversion.to_wire(value, q.GOOD)[0]
+        return value / divisor if isinstance(value, int | float) else value
 
     def elements(self, type_id: int, value: Value, quality: Quality, native: int | None) -> tuple[Any, ...]:
         """Return the fields of one object, without a timestamp.
@@ -68,9 +79,13 @@ class ServedObject(msgspec.Struct, frozen=True, kw_only=True):
         where the type has them.
         """
         native_flags = native if native and self.has_native else 0
+        if self.divisor is None:
+            value, quality = self.conversion.to_wire(value, quality)
+        else:
+            value = self.on_wire(value)
         try:
-            fields = self.family.write(self.on_wire(value), quality, native_flags)
-        except ValueError:
+            fields = self.family.write(value, quality, native_flags)
+        except (ValueError, OverflowError):
             fields = self.family.write(None, q.worst(quality, _DOES_NOT_FIT), native_flags)
         return fields[: field_count(type_id)]
 
@@ -97,7 +112,8 @@ class ServedStation:
     def __init__(self, common_address: int, served: Iterable[ServedObject], codec: Codec):
         self.common_address: Final = common_address
         everything = sorted(served, key=lambda obj: obj.address)
-        self.objects: Final = {obj.address: obj for obj in everything}
+        self.point_count: Final = len(everything)
+        self.objects: Final = {obj.address: obj for obj in everything if not obj.is_command_only}
         self.commands: Final = {obj.command_address: obj for obj in everything if obj.command_address}
         everything = list(self.objects.values())
         interrogated = [obj for obj in everything if obj.plain_type is not None and not obj.is_counter]

@@ -105,7 +105,7 @@ class Iec104Server:
         ]
         self.feeds: Final[Mapping[str, DeliveryQueue]] = {group.name: group.feed for group in self.groups}
         self.clients: Final[set[Client]] = set()
-        self.points: Final = sum(len(station.objects) for station in plant.stations.values())
+        self.points: Final = sum(station.point_count for station in plant.stations.values())
         self.requests = 0
         self.listener: Final = listener(self._accept)
 

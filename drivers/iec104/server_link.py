@@ -20,7 +20,9 @@ from gateway.config.model import Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
 from gateway.config.networks import Network, NetworkField
 from gateway.config.values import Duration, FileRef, HostPort, Size, host_port
+from gateway.core.conversion import WireForm
 from gateway.core.errors import Problem
+from gateway.core.point import ValueType
 
 CONNECTIONS_MAX: Final = 256
 CLIENTS_MAX: Final = 16  # client groups; each has its own position in the journal
@@ -208,6 +210,8 @@ class Iec104Exposure(Exposure):
 class Iec104Exposed(Information, Exposed):
     """A point exposed as an information object."""
 
+    supports_command_only: ClassVar[bool] = True
+
     send: Literal["spontaneous", "background", "cyclic", "request"] = Field(
         "spontaneous",
         description="spontaneous: every change, buffered until the client acknowledges it; background: as "
@@ -234,9 +238,12 @@ class Iec104Exposed(Information, Exposed):
         "direct execution and select-before-operate are accepted.",
     )
 
+    def wire_form(self, value_type: ValueType) -> WireForm:  # noqa: ARG002 - `type` alone decides
+        return self.type.family.wire_form(self.scale)
+
     @property
     def has_events(self) -> bool:
-        return self.send in {"spontaneous", "background"}
+        return self.send in {"spontaneous", "background"} and not self.command_only
 
     @property
     def is_switch(self) -> bool:
@@ -247,7 +254,10 @@ class Iec104Exposed(Information, Exposed):
         if not self.scale:
             yield Problem(("scale",), "0", "a non-zero scale factor, such as 0.1")
         family = self.type.family
-        if self.type.is_command:
+        for key in ("send", "group", "command_at"):
+            if self.command_only and key in self.model_fields_set:
+                yield Problem((key,), f"{key} with command_only", f"no {key}: there is only a command object")
+        if self.type.is_command and not self.command_only:
             expected = f"{family.name}, or one of its monitor types; use write: true for commands"
             yield Problem(("type",), f"{self.type}, which is a command type", expected)
         if family.name == "counter" and self.group > COUNTER_GROUPS:

@@ -86,6 +86,11 @@ class Iec104Write(Write):
     mode: Literal["direct", "select"] = Field(
         "direct", description="direct: execute immediately; select: select, then execute."
     )
+    selection: Literal["station", "gateway"] = Field(
+        "station",
+        description="Who holds a selection that a client of the gateway makes. station: it is forwarded; "
+        "gateway: only the execution is sent, for stations that reject selections. Requires mode: direct.",
+    )
     pulse: Literal["none", "short", "long", "persistent"] = Field(
         "none", description="Duration of the output pulse, as configured in the station."
     )
@@ -113,6 +118,8 @@ class Iec104Write(Write):
         if self.type is not None and not self.type.is_command:
             expected = f"a command type: {format_choices(_COMMAND_NAMES)}"
             yield Problem(("type",), str(self.type), expected)
+        if self.selection == "gateway" and self.mode == "select":
+            yield Problem(("selection",), "selection: gateway with mode: select", "only one of them")
         if self.qualifier is not None and self.pulse != "none":
             yield Problem(("qualifier",), "qualifier and pulse", "only one of them")
 
@@ -142,10 +149,14 @@ class Iec104Tag(Information, Tag):
         )
 
     @property
+    def selects(self) -> bool:
+        """Whether every command is sent as select-before-operate."""
+        return self.write is not None and self.write.mode == "select"
+
+    @property
     def is_switch(self) -> bool:
         family = COMMAND_OF.get(self.command_type() or 0)
-        is_selected = self.write is not None and self.write.mode == "select"
-        return super().is_switch or is_selected or (family is not None and family.name in SWITCHES)
+        return super().is_switch or self.selects or (family is not None and family.name in SWITCHES)
 
     def address(self) -> str:
         return str(self.at)

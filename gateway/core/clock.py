@@ -11,6 +11,7 @@ UNSYNCHRONISED: Final = (
 """
 
 NS_PER_S: Final = 1_000_000_000
+NS_PER_MS: Final = 1_000_000
 
 
 class Clock(Protocol):

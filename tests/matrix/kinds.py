@@ -70,6 +70,7 @@ VARIANTS: Final[Mapping[str, str | Gap]] = {
     "service own alarms": "service/alarms",
     "service records": "record/cycle",
     "service fleet": _NO_PLANT,
+    "service mappings": _NO_PLANT,
     "service sync": _NO_PLANT,
     "service windows": _NO_PLANT,
 }

@@ -37,6 +37,7 @@ from gateway.client.simulated_values import (
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
+from gateway.core.conversion import Conversion
 from gateway.core.point import Layout, Point
 
 _VALUE_LIMITS: Final = {  # value limits by point type; others are floats
@@ -157,6 +158,7 @@ def _served_points(device: DeviceSpec, layout: Layout) -> tuple[ServedPoint, ...
             variation=default_variation(family.static, point.type),
             event_variation=default_variation(family.events, point.type),
             event_class=tag.event_class or default_class(family),
+            conversion=Conversion(point=tag.device_traits(), wire=family.wire_form()),
             is_writable=bool(family.command),
             takes_pulse=True,
         )

@@ -31,6 +31,7 @@ from gateway.client.simulated_values import (
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
+from gateway.core.conversion import Conversion
 from gateway.core.point import Layout, Point
 
 # the most recently started client receives the events
@@ -164,6 +165,10 @@ def _expose_tags(station: Simulated) -> tuple[ServedObject, ...]:
                 family=tag.type.family,
                 event_type=event_type_of(tag.type.family, type_id),
                 plain_type=type_without_timestamp(tag.type.family, type_id),
+                conversion=Conversion(
+                    point=msgspec.structs.replace(tag.device_traits(), command_kind=tag.type.family.kind),
+                    wire=tag.type.family.wire_form(),
+                ),
                 command_address=0 if write is None else write.at or tag.at,
             )
         )

@@ -12,7 +12,16 @@ from typing import Any, Final, Protocol
 from gateway.client.simulated_values import ValueGenerator
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
-from gateway.core.command import CommandResult, Outcome
+from gateway.core.command import (
+    SET,
+    Action,
+    Assignment,
+    CommandResult,
+    Operation,
+    Outcome,
+    PartResult,
+    RefusalCause,
+)
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.role import Role
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
@@ -23,6 +32,7 @@ from gateway.pipeline.flow.report import Reporter, ReportPolicy
 from gateway.pipeline.flow.stored_backlog import StoredRecord
 
 _END: Final[Position] = (1 << 32, 0)  # after every real position, so there is nothing to read
+_STEPS: Final = {Operation.RAISE: 1, Operation.LOWER: -1}
 
 
 class Server(Protocol):
@@ -153,13 +163,44 @@ class SimulatedValues:
         issuer: str,  # noqa: ARG002 - the simulator does no authorisation
         selection: str = "",
         role: Role | None = None,  # noqa: ARG002 - the simulator does no authorisation
+        action: Action = SET,
     ) -> CommandResult:
-        """Fix the point at the commanded value."""
+        """Fix the point at the commanded value, or one step from its position. A pulse latches it."""
+        if action.operation in _STEPS:
+            layout = next(item for item in self._layouts if item.device == device and tag in item.index)
+            position = self._image.snapshot(layout).view().values[layout.index[tag]]
+            assert isinstance(position, int | float)  # every step position has a generated value
+            value = position + _STEPS[action.operation]
         self.hold(f"{device}/{tag}", value)
         return CommandResult(id=selection, outcome=Outcome.SENT, value=value)
 
+    async def command_all(
+        self, assignments: Sequence[Assignment], *, issuer: str, role: Role | None = None
+    ) -> CommandResult:
+        """Execute the assignments in order."""
+        parts = []
+        for item in assignments:
+            result = await self.command(
+                item.device, item.tag, item.value, issuer=issuer, role=role, action=item.action
+            )
+            parts.append(PartResult(f"{item.device}/{item.tag}", result))
+        return CommandResult(id="", outcome=Outcome.SENT, parts=tuple(parts))
+
+    async def reject(
+        self,
+        device: str,
+        tag: str,
+        value: Value,  # noqa: ARG002 - the simulator has no audit
+        *,
+        reason: str,
+        cause: RefusalCause = RefusalCause.VALUE,
+        **_details: object,
+    ) -> CommandResult:
+        """Return the result of a command that the server has rejected."""
+        return CommandResult(id="", outcome=Outcome.REJECTED, reason=f"{device}/{tag}: {reason}", cause=cause)
+
     # the simulator does no authorisation
-    async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:  # noqa: ARG002
+    async def select(self, device: str, tag: str, value: Value, **_details: object) -> CommandResult:  # noqa: ARG002
         """Accept every selection."""
         return CommandResult(id=f"{device}/{tag}", outcome=Outcome.ACCEPTED)
 

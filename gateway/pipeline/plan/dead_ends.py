@@ -2,11 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from typing import Protocol, runtime_checkable
 
 from gateway.core.errors import Problem
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.planners import Planners
+
+
+@runtime_checkable
+class LinkWithUnreadTags(Protocol):
+    """A compiled link whose settings may leave tags without a value."""
+
+    def unread_tags(self) -> Iterable[Problem]:
+        """Yield a warning that names such tags, and the setting that reads them."""
+        ...
 
 
 def dead_ends(compiled: Compiled) -> Iterator[Problem]:
@@ -18,6 +28,9 @@ def dead_ends(compiled: Compiled) -> Iterator[Problem]:
         if name not in used and not uplink.model.makes_documents:
             actual = f"uplink {name} without a publish rule, so no values are sent to it"
             yield Problem(uplink.path, actual, f"a rule under publish: with uplink: {name}")
+    for link in compiled.links.values():
+        if isinstance(link, LinkWithUnreadTags):
+            yield from link.unread_tags()
     yield from site.stopped_mappings()
     planners = Planners(site)
     yield from planners.warnings(compiled.plans)

@@ -13,7 +13,9 @@ from drivers.dnp3.served_point import ServedPoint
 from drivers.dnp3.wire.points import static_objects
 from gateway.core import quality as q
 from gateway.core.batch import Batch
+from gateway.core.conversion import Conversion
 from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.core.point_kind import PointTraits
 
 KEYS = ("ai", "ai", "ctr", "bi", "bo", "dbi", "os")
 TYPES = {"bi": ValueType.BOOL, "bo": ValueType.BOOL, "dbi": ValueType.INT, "os": ValueType.STRING}
@@ -31,9 +33,11 @@ LAYOUT = Layout(
 
 
 def served_point(column: int, scale: float, *, has_native: bool) -> ServedPoint:
+    traits = PointTraits.of_type(LAYOUT.points[column].type)
     return ServedPoint(
         point=LAYOUT.points[column], layout=LAYOUT, column=column, family=FAMILIES[KEYS[column]],
-        index=100 + column, variation=0, event_variation=2, event_class=1, scale=scale, has_native=has_native,
+        index=100 + column, variation=0, event_variation=2, event_class=1, has_native=has_native,
+        conversion=Conversion(point=traits, wire=FAMILIES[KEYS[column]].wire_form(scale)),
     )  # fmt: skip
 
 
@@ -76,8 +80,7 @@ def test_negative_counter_is_reported_offline() -> None:
 
 def test_scaled_counter_loses_no_count_to_rounding() -> None:
     flags, steps = served_point(KEYS.index("ctr"), 1.1, has_native=False).to_wire(33, q.GOOD, None)
-    assert steps < 30, "33 / 1.1 is 29.999999999999996"
-    assert [*static_objects(20, 1, 0, [flags], [steps], [0]).column("value")] == [30]
+    assert [*static_objects(20, 1, 0, [flags], [steps], [0]).column("value")] == [30], "not 29.999…"
 
 
 def test_long_string_is_truncated_at_a_character_boundary() -> None:

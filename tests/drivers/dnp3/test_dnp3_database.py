@@ -17,7 +17,9 @@ from drivers.dnp3.wire.reading import ReadResponseBuilder
 from drivers.dnp3.wire.terms import Qualifier
 from gateway.core import quality as q
 from gateway.core.batch import Batch
+from gateway.core.conversion import Conversion
 from gateway.core.point import Layout, Point, ValueType
+from gateway.core.point_kind import PointTraits
 from gateway.pipeline.flow.image import Image
 
 HEADERS = 400  # number of headers that fit in one request
@@ -34,6 +36,7 @@ def frozen_database(points: int) -> StaticData:
         ServedPoint(
             point=point, layout=layout, column=column, family=FAMILIES["ctr"], index=2 * column, variation=1,
             event_variation=5,
+            conversion=Conversion(point=PointTraits.of_type(point.type), wire=FAMILIES["ctr"].wire_form()),
         )
         for column, point in enumerate(layout.points)
     ]  # fmt: skip
@@ -101,7 +104,10 @@ def served_points(draw: st.DrawFn) -> list[ServedPoint]:
         ServedPoint(
             point=layout.points[column], layout=layout, column=column, family=FAMILIES[key], index=index,
             variation=draw(st.sampled_from((1, 2))), event_variation=1, has_native=draw(st.booleans()),
-            scale=draw(st.sampled_from((1.0, 0.5))) if key == "ai" else 1.0,
+            conversion=Conversion(
+                point=PointTraits.of_type(layout.points[column].type),
+                wire=FAMILIES[key].wire_form(draw(st.sampled_from((1.0, 0.5))) if key == "ai" else 1.0),
+            ),
         )
         for (layout, column), index in zip(chosen, sorted(indexes), strict=True)
         for key in [draw(st.sampled_from(("ai", "ai", "ai", "ctr", "bi")))]

@@ -86,7 +86,7 @@ def run_with_server(
         async with site.serving():
             master = Master(site, settings=settings)
             await master.start()
-            await master.until(lambda: any(asdu.addresses == (200,) for asdu in master.told))
+            await master.until(lambda: any(200 in asdu.addresses for asdu in master.told))
             master.told.clear()
             await work(site, master)
 

@@ -15,7 +15,9 @@ from drivers.iec104.wire.terms import TypeId
 from drivers.iec104.wire.timetag import decode_cp24, decode_cp56
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Kind
+from gateway.core.conversion import Conversion
 from gateway.core.point import Layout, Point, ValueType
+from gateway.core.point_kind import PointTraits
 from gateway.pipeline.flow.outbox import Entry
 
 TIME_NS = 1_771_000_000_123_000_000
@@ -42,6 +44,9 @@ def make_layout(*types: str) -> tuple[Layout, dict[int, tuple[ServedObject, ...]
             point=points[column], layout=layout, column=column, common_address=1, address=10 + column,
             family=object_type.family, event_type=event_type_of(object_type.family, object_type.type_id),
             plain_type=type_without_timestamp(object_type.family, object_type.type_id),
+            conversion=Conversion(
+                point=PointTraits.of_type(points[column].type), wire=object_type.family.wire_form()
+            ),
         )  # fmt: skip
         objects[column] = (served,)
     return layout, objects

@@ -20,7 +20,9 @@ from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.command import CommandResult, Outcome
+from gateway.core.conversion import Conversion
 from gateway.core.point import Layout, Point, Value
+from gateway.core.point_kind import PointTraits
 from gateway.pipeline.flow.image import Image
 from tests.drivers.iec104.octets import asdus
 from tests.pipeline.flow.hub_rig import ManualClock
@@ -61,13 +63,14 @@ class FakeCommandService:
     def offline_reason(self, device: str) -> str:
         return ""
 
-    async def command(
-        self, device: str, tag: str, value: Value, *, issuer: str, selection: str = ""
-    ) -> CommandResult:
+    async def reject(self, device: str, tag: str, value: Value, **_details: object) -> CommandResult:
+        return CommandResult(id="1", outcome=Outcome.REJECTED)
+
+    async def command(self, device: str, tag: str, value: Value, **_details: object) -> CommandResult:
         self.written.append(value)
         return CommandResult(id="1", outcome=Outcome.SENT)
 
-    async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
+    async def select(self, device: str, tag: str, value: Value, **_details: object) -> CommandResult:
         return CommandResult(id="1", outcome=Outcome.ACCEPTED)
 
     async def cancel(self, selection: str) -> None: ...
@@ -104,6 +107,7 @@ def station() -> tuple[Host, FakeCommandService, Requests]:
             point=points[n], layout=layout, column=n, common_address=1, address=n + 1, family=family,
             event_type=event_type_of(family, None), plain_type=type_without_timestamp(family, None),
             command_address=0 if family.command is None else n + 1,
+            conversion=Conversion(point=PointTraits.of_type(points[n].type), wire=family.wire_form()),
         )
         for n, family in enumerate(kinds)
     ]  # fmt: skip
