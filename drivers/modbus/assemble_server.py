@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from drivers.modbus.decode import Decoder, compile_block
-from drivers.modbus.field import Family
+from drivers.modbus.field import DataType, Family
 from drivers.modbus.link import SERIAL_FRAMING
 from drivers.modbus.register_map import RegisterMap, Served, overlap
 from drivers.modbus.server import Client, ModbusServer, Permission, ServedUnit
@@ -30,10 +30,12 @@ from gateway.aio.rs485 import make_rs485
 from gateway.aio.serial import SerialOpener
 from gateway.client.link_keys import open_tls, tls_files
 from gateway.client.served_columns import columns_by_name, stale_after
+from gateway.config.calculated import CalculatedTag
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
-from gateway.core.point import Layout, ValueType
+from gateway.core.point import Layout, Point, ValueType
+from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 
@@ -80,7 +82,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
                 continue  # its device has a configuration error that is reported separately
             problems += _type_problems(exposed)
             layout, column = columns[exposed.point.name]
-            served_point = _build_served_point(exposed, layout, column)
+            served_point = _build_served_point(site, exposed, layout, column)
             served.setdefault(exposure.unit, []).append(served_point)
             paths[served_point] = exposed
     units: dict[int, ServedUnit] = {}
@@ -213,6 +215,8 @@ def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
         (*exposed.path, "type"),
         f"{exposed.point.name}, a {exposed.point.type.value}, as {model.type_name}",
     )
+    if family is Family.BOOL and exposed.traits.kind is PointKind.DOUBLE:
+        return
     if (kind is ValueType.BOOL) is not (family is Family.BOOL):
         expected = "a coil, or a bit of a register" if kind is ValueType.BOOL else "a numeric or string type"
         yield Problem(path, description, expected)
@@ -222,14 +226,30 @@ def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
         yield Problem(path, description, "float32 or float64, or a scale that converts it to an integer")
 
 
-def _build_served_point(exposed: ExposedPoint, layout: Layout, column: int) -> Served:
+def _source_of(site: Site, point: Point) -> Point | None:
+    """Return the tag from which an entry's `expr` calculates `point`, or None if it has no `expr`."""
+    model = site.devices[point.device].tags[point.tag].model
+    if not isinstance(model, CalculatedTag):
+        return None
+    device, _, tag = model.source.partition("/")
+    return site.devices[device].tags[tag].point
+
+
+def _build_served_point(site: Site, exposed: ExposedPoint, layout: Layout, column: int) -> Served:
     model = _exposed_model(exposed)
+    wire = model.wire_form(exposed.declared.type)
+    is_counter = exposed.traits.kind is PointKind.COUNTER
+    if wire is not None and is_counter and model.data_type in {DataType.UINT32, DataType.UINT64}:
+        wire = msgspec.structs.replace(wire, is_unsigned=True)
     return Served(
         point=exposed.point,
         layout=layout,
         column=column,
         table=model.at.table,
-        field=model.field(),
+        field=msgspec.structs.replace(model.field(), scale=None),
+        conversion=None if wire is None else exposed.conversion(wire),
+        source=_source_of(site, exposed.point) if model.write and model.expr else None,
+        is_command_only=model.command_only,
         sentinel=model.sentinel(),
         holds=model.bad == "hold",
         quality_at=None if model.quality is None else model.quality.offset,

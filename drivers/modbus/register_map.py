@@ -13,8 +13,10 @@ import msgspec
 
 from drivers.modbus.encode import wire_mask
 from drivers.modbus.field import Field
+from drivers.modbus.held_values import HeldValues
 from drivers.modbus.pack import Pack, compile_pack
 from drivers.modbus.wire.pdu import ExceptionCode, Table
+from gateway.core.conversion import Conversion, is_current
 from gateway.core.point import Layout, Point, Value
 from gateway.core.quality import (
     BAD,
@@ -42,11 +44,20 @@ class Served(msgspec.Struct, frozen=True, kw_only=True):
     layout: Layout
     column: int
     table: Table
-    field: Field
+    field: Field  # without a scale, which is part of `conversion`
+    conversion: Conversion | None = None  # None: the value is encoded as it is
+    source: Point | None = None  # the tag from which the entry's `expr` calculates `point`
     sentinel: bytes | None = None  # returned instead of a bad value; None: respond with an exception
     holds: bool = False  # keep the last good value when it turns bad; the quality register indicates this
     quality_at: int | None = None  # a register of the same table: 0 good, 1 uncertain, 2 bad
     is_writable: bool = False
+    is_command_only: bool = False  # reads as its sentinel or as 0
+
+    @property
+    def tag(self) -> tuple[str, str]:
+        """The device and the tag that a write ends up in."""
+        point = self.source or self.point
+        return point.device, point.tag
 
     @property
     def start(self) -> int:
@@ -62,34 +73,50 @@ class Served(msgspec.Struct, frozen=True, kw_only=True):
 class Write(NamedTuple):
     """A client's request to write one value to a point."""
 
-    point: Point
-    value: Value
+    served: Served
+    value: Value  # in the wire form; None for NaN or a sentinel
+    is_shown: bool  # it is part of a register, and equals the current reading
+    is_shared: bool  # its register has other points too
 
 
 class _Item:
-    __slots__ = ("code", "exposed", "is_current", "mask", "pack", "served")
+    __slots__ = ("code", "convert", "exposed", "held", "is_current", "mask", "pack", "served")
 
     def __init__(self, served: Served) -> None:
         self.served = served
+        conversion = served.conversion
+        self.convert = None if conversion is None or conversion.keeps_values() else conversion.to_wire
         self.pack: Pack = compile_pack(served.field)
         self.mask = wire_mask(served.field)
         self.code = ExceptionCode.SERVER_DEVICE_FAILURE << _CODE_SHIFT  # no value has been read yet
         self.exposed = b""
-        self.is_current = (
-            False  # whether the exposed bytes are the current value, not a held value or sentinel
-        )
+        self.held = b""  # the last value that could be served
+        self.is_current = False  # whether `exposed` is the current value, not a held value or sentinel
+
+    def hold(self, value: Value, quality: Quality) -> bool:
+        """Encode a value into `held`. Return False if it is bad or does not fit."""
+        if self.convert is not None:
+            value, quality = self.convert(value, quality)
+        if quality & BAD or value is None:
+            return False
+        try:
+            self.held = self.pack(value)
+        except ValueError:
+            return False
+        return True
 
 
 class _Group:
     """The items of one layout in one table."""
 
-    __slots__ = ("change", "is_old", "items", "layout", "quality", "stale_ns", "values")
+    __slots__ = ("change", "held", "is_old", "items", "layout", "quality", "stale_ns", "values")
 
     def __init__(self, layout: Layout, stale_ns: int) -> None:
         self.layout = layout
         self.stale_ns = stale_ns  # maximum age of the values; 0: unlimited
         self.is_old = False
         self.items: list[_Item] = []
+        self.held: HeldValues | None = None
         self.change = -1
         self.values: tuple[Value, ...] = ()
         self.quality: Quality | tuple[Quality, ...] = 0
@@ -126,6 +153,8 @@ class RegisterMap:
         self._states: Final = bytearray(self._size)  # state of each register or bit
         self._owners: dict[int, list[_Item]] = {}  # address → the items that share this register
         self._pages: dict[int, list[_Group]] = {}
+        self._held: Final[dict[Layout, HeldValues]] = {}
+        self._holders: Final[dict[int, _Item]] = {}  # items with `holds`, by their quality register
         if fills_gaps and items:
             first = items[0].served.start
             self._states[first:] = bytes((_HAS_DATA,)) * (self._size - first)
@@ -139,13 +168,27 @@ class RegisterMap:
         """Return the served points in address order."""
         return [item.served for item in self._items]
 
+    def watch(self, get_snapshot: SnapshotGetter | None) -> None:
+        """Follow the values of points with `holds` between requests. None stops that."""
+        for layout, held in self._held.items():
+            held.watch(None if get_snapshot is None else get_snapshot(layout))
+
     def _build_index(self) -> None:
         groups: dict[Layout, _Group] = {}
         for item in self._items:
             served = item.served
+            if served.is_command_only:
+                item.code = _HAS_DATA
+                self._put(item, served.sentinel or b"")
+                self._mark(item)
+                continue
             stale_ns = self._stale_ns.get(served.layout, 0)
             group = groups.setdefault(served.layout, _Group(served.layout, stale_ns))
             group.items.append(item)
+            if served.holds and served.quality_at is not None:
+                group.held = self._held.setdefault(served.layout, HeldValues())
+                group.held.points.append((served.column, item.hold))
+                self._holders[served.quality_at] = item
             if item.mask:
                 self._owners.setdefault(served.start, []).append(item)
             self._mark(item)
@@ -172,8 +215,23 @@ class RegisterMap:
             states = self._states[start:end]
             if not min(states):
                 return ExceptionCode.ILLEGAL_DATA_ADDRESS
-            return ExceptionCode(max(states) >> _CODE_SHIFT)
+            if self._holders:
+                self._admit_marked(states, start)
+            if max(states) != _HAS_DATA:
+                return ExceptionCode(max(states) >> _CODE_SHIFT)
         return self._data[start * self._width : end * self._width]
+
+    def _admit_marked(self, states: bytearray, start: int) -> None:
+        """Let points that have no value to hold read as 0, if the request includes their quality."""
+        end = start + len(states)
+        marked = {self._holders[at] for at in range(start, end) if at in self._holders}
+        for item in marked:
+            served = item.served
+            if all(
+                owner in marked or owner.code == _HAS_DATA for owner in self._owners.get(served.start, ())
+            ):
+                for at in range(max(start, served.start), min(end, served.end)):
+                    states[at - start] = _HAS_DATA
 
     def _refresh_range(self, start: int, end: int, get_snapshot: SnapshotGetter, now_ns: int) -> None:
         for page in range(start >> _PAGE_SHIFT, (end - 1 >> _PAGE_SHIFT) + 1):
@@ -188,31 +246,28 @@ class RegisterMap:
         before, quality_before = group.values, group.quality
         is_new = not before or is_old is not group.is_old
         group.is_old = is_old
+        if group.held is not None:
+            group.held.flush()
         for item in group.items:
             column = item.served.column
             value = values[column]
             now = quality[column] if isinstance(quality, tuple) else quality
             previous = quality_before[column] if isinstance(quality_before, tuple) else quality_before
-            if is_new or now != previous or value is not before[column]:
+            if is_new or now != previous or value is not before[column] or item.served.holds:
                 self._expose(item, value, worst(now, UNCERTAIN | STALE) if is_old else now)
         group.change, group.values, group.quality = snapshot.change, values, quality
 
     def _expose(self, item: _Item, value: Value, quality: Quality) -> None:
         served = item.served
-        # Without a quality register a stale value would look fresh, so treat it as bad.
-        is_unmarked = quality & STALE and served.quality_at is None
-        if quality & BAD or value is None or is_unmarked:
+        item.is_current = not quality or is_current(quality)
+        if not item.is_current and served.quality_at is None:  # it would look current
             self._expose_bad(item, quality)
+        elif item.hold(value, quality):
+            item.code = _HAS_DATA
+            self._put(item, item.held)
         else:
-            try:
-                data = item.pack(value)
-            except ValueError:  # the value does not fit: report it as bad rather than expose a wrong number
-                self._expose_bad(item, BAD)
-                quality = BAD
-            else:
-                item.code = _HAS_DATA
-                item.is_current = not quality & STALE
-                self._put(item, data)
+            quality = quality if quality & BAD else BAD
+            self._expose_bad(item, quality)
         self._mark(item)
         if served.quality_at is not None:
             level = min(2, (of_value(quality) & LEVEL_MASK) // UNCERTAIN)
@@ -222,8 +277,9 @@ class RegisterMap:
     def _expose_bad(self, item: _Item, quality: Quality) -> None:
         served = item.served
         item.is_current = False
-        if served.holds and item.exposed:
+        if served.holds and item.held:
             item.code = _HAS_DATA
+            self._put(item, item.held)
         elif served.sentinel is not None:
             item.code = _HAS_DATA
             self._put(item, served.sentinel)
@@ -268,12 +324,14 @@ class RegisterMap:
         decode: Callable[[Served, bytes], Value],
         get_snapshot: SnapshotGetter,
         now_ns: int,
+        *,
+        named: int = 0xFFFF,
     ) -> list[Write] | ExceptionCode:
         """Convert a client's write to point writes, or return an exception code. `data` is in `read` format.
 
-        All affected points must be writable and completely covered. In a shared register, only points whose
-        bits change or are currently unknown are written. A sentinel becomes None, so that a client that
-        reads, modifies and writes back a block cannot turn it into a real value.
+        All affected points must be writable and completely covered. Only points with bits in `named` are
+        affected. A sentinel becomes None, so that a client that reads, modifies and writes back a block
+        cannot turn it into a real value.
         """
         end = start + len(data) // self._width
         self._refresh_range(start, min(end, self._size), get_snapshot, now_ns)
@@ -283,17 +341,19 @@ class RegisterMap:
             served = item.served
             if served.end <= start or served.start >= end:
                 continue
+            if item.mask and not item.mask & named:
+                covered = served.end
+                continue
             if served.start < start or served.end > end or served.start > covered or not served.is_writable:
                 return ExceptionCode.ILLEGAL_DATA_ADDRESS
             covered = served.end
             item_data = data[(served.start - start) * self._width : (served.end - start) * self._width]
             if item.mask:
-                word = int.from_bytes(item_data, "big") & item.mask
-                if item.is_current and word == int.from_bytes(item.exposed, "big"):
-                    continue
-                item_data = word.to_bytes(2, "big")
+                item_data = (int.from_bytes(item_data, "big") & item.mask).to_bytes(2, "big")
             value = None if item_data == served.sentinel else decode(served, item_data)
-            point_writes.append(Write(served.point, value))
+            is_shown = bool(item.mask) and item.is_current and item_data == item.exposed
+            is_shared = len(self._owners.get(served.start, ())) > 1
+            point_writes.append(Write(served, value, is_shown, is_shared))
         return point_writes if covered == end else ExceptionCode.ILLEGAL_DATA_ADDRESS
 
 

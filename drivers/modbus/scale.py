@@ -61,6 +61,10 @@ class Scale(msgspec.Struct, frozen=True):
         """Whether integer raw values scale to integers."""
         return self.denominator == 1
 
+    def forward(self, raw: Fraction) -> Fraction:
+        """Return the exact engineering value for a raw value."""
+        return (raw * self.numerator + self.shift) / self.denominator
+
     def inverse(self, value: Fraction) -> Fraction:
         """Return the exact raw value for an engineering value."""
         return (value * self.denominator - self.shift) / self.numerator
@@ -112,13 +116,17 @@ class ScaleTable(msgspec.Struct, frozen=True):
             return eu_low
         return eu_low + (raw - raw_low) * (self.eu[index] - eu_low) / (self.raw[index] - raw_low)
 
+    def forward(self, raw: Fraction) -> Fraction:
+        """Return the exact engineering value for a raw value. Raises ValueError outside the table."""
+        return ScaleTable(raw=self.eu, eu=self.raw).inverse(raw)
+
     def inverse(self, value: Fraction) -> Fraction:
         """Return the exact raw value for an engineering value.
 
         Raises ValueError if it is outside the table.
         """
         low, high = sorted((self.eu[0], self.eu[-1]))
-        if not low <= value <= high:
+        if not Fraction(repr(low)) <= value <= Fraction(repr(high)):
             raise ValueError(f"found {float(value):g}, expected {low:g} to {high:g}, the range of the table")
         for index in range(1, len(self.eu)):
             first, last = Fraction(repr(self.eu[index - 1])), Fraction(repr(self.eu[index]))

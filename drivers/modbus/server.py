@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
 
 from drivers.modbus.decode import Decoder
+from drivers.modbus.encode import wire_mask
 from drivers.modbus.register_map import RegisterMap, Served, Write
 from drivers.modbus.role import role_of
+from drivers.modbus.server_writes import ServerWrites
 from drivers.modbus.wire.line_server_session import LineServerSession
 from drivers.modbus.wire.model import DeferredWrite
 from drivers.modbus.wire.pdu import ExceptionCode, Table, pack_bits, unpack_bits
@@ -22,11 +24,11 @@ from gateway.aio.link_report import server_report
 from gateway.aio.listener import Connection, Listener
 from gateway.core.admission import Phase
 from gateway.core.bounded import Level
-from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.driver import LinkReport
 from gateway.core.point import Value
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
+from gateway.core.written_values import WrittenValues
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
@@ -60,8 +62,14 @@ class ServedUnit:
 class ConnectionHost(Protocol):
     """The connection interface through which a `PointModel` executes writes."""
 
-    def execute(self, writes: list[Write]) -> DeferredWrite:
-        """Start the commands and return a token for their deferred result."""
+    def execute(self, writes: list[Write]) -> ExceptionCode | DeferredWrite | None:
+        """Start the command and return a token for its deferred result, or None if nothing changes."""
+        ...
+
+    def modify(
+        self, partial: list[Write], compose: Callable[[], list[Write] | ExceptionCode]
+    ) -> DeferredWrite:
+        """Start a mask write; see `ServerWrites.modify`."""
         ...
 
 
@@ -116,24 +124,44 @@ class PointModel:
         """Convert a holding register write to commands."""
         return self._write(unit, Table.HOLDING_REGISTERS, start, data)
 
+    def write_masked(
+        self, unit: int, address: int, mask: int, bits: int
+    ) -> ExceptionCode | DeferredWrite | None:
+        """Convert a mask write to commands for the points that have bits in `mask`."""
+
+        def compose() -> list[Write] | ExceptionCode:
+            content = self._read(unit, Table.HOLDING_REGISTERS, address, 1)
+            if isinstance(content, ExceptionCode):
+                return content
+            data = (int.from_bytes(content, "big") & ~mask | bits).to_bytes(2, "big")
+            return self._point_writes(unit, Table.HOLDING_REGISTERS, address, data, named=mask)
+
+        writes = compose()
+        if isinstance(writes, ExceptionCode):
+            return writes
+        partial = [write for write in writes if (wire_mask(write.served.field) or 0xFFFF) & ~mask]
+        if any(write.served.is_command_only for write in partial):  # it shows no bits that could be kept
+            return ExceptionCode.ILLEGAL_DATA_ADDRESS
+        return self._host.modify(partial, compose) if partial else self._host.execute(writes)
+
     def _write(
         self, unit: int, table: Table, start: int, data: bytes
     ) -> ExceptionCode | DeferredWrite | None:
+        writes = self._point_writes(unit, table, start, data)
+        return writes if isinstance(writes, ExceptionCode) else self._host.execute(writes)
+
+    def _point_writes(
+        self, unit: int, table: Table, start: int, data: bytes, *, named: int = 0xFFFF
+    ) -> list[Write] | ExceptionCode:
         if not self._permission.writes:
             return ExceptionCode.ILLEGAL_FUNCTION
         served = self._units[unit]
         register_map = served.maps.get(table)
         if register_map is None:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
-        writes = register_map.writes(start, data, served.decode, self._get_snapshot, self._now_ns())
-        if isinstance(writes, ExceptionCode):
-            return writes
-        if len(writes) > WRITES_MAX:
-            return ExceptionCode.ILLEGAL_DATA_VALUE
-        invalid = [write for write in writes if write.value is None]  # NaN or a sentinel
-        if invalid:  # write nothing, but submit the invalid writes so that the audit log records the attempt
-            return self._host.execute(invalid)
-        return self._host.execute(writes) if writes else None
+        return register_map.writes(
+            start, data, served.decode, self._get_snapshot, self._now_ns(), named=named
+        )
 
 
 class Client:
@@ -144,8 +172,9 @@ class Client:
         self._wake: Callable[[], None] = lambda: None
         self._has_requested = False
         self.name: Final = name
+        self._issuer: Final = f"{server.name}:{name}"
         model = PointModel(server.units, server.get_snapshot, permission, self, now_ns=server.now_ns)
-        responder = Responder(model, identity=server.identity)
+        responder = Responder(model, identity=server.identity, write_masked=model.write_masked)
         self.session: Final[AnySession] = server.make_session(responder)
 
     def connect(self, wake: Callable[[], None]) -> None:
@@ -177,41 +206,30 @@ class Client:
     def link_down(self, reason: str) -> None:
         """Do nothing: commands that were already accepted continue."""
 
-    def execute(self, writes: list[Write]) -> DeferredWrite:
-        """Run one command per point, in order. Stop at the first failure and report it in the response."""
+    def execute(self, writes: list[Write]) -> ExceptionCode | DeferredWrite | None:
+        """Run the writes of one request as one command, whose result the response reports."""
+        writes = self._server.writes.needed(writes)
+        if len(writes) > WRITES_MAX:
+            return ExceptionCode.ILLEGAL_DATA_VALUE
+        return self._defer(self._server.writes.submit(writes, self._issuer)) if writes else None
+
+    def modify(
+        self, partial: list[Write], compose: Callable[[], list[Write] | ExceptionCode]
+    ) -> DeferredWrite:
+        """Start a mask write; see `ServerWrites.modify`."""
+        return self._defer(self._server.writes.modify(partial, compose, self._issuer))
+
+    def _defer(self, result: Awaitable[ExceptionCode | None]) -> DeferredWrite:
         token = object()
-        self._server.launch("modbus write", self._write(token, writes))
+        self._server.launch("modbus write", self._respond(token, result))
         return DeferredWrite(token)
 
-    async def _write(self, token: object, writes: list[Write]) -> None:
-        command_service, issuer = self._server.command_service, f"{self._server.name}:{self.name}"
-        exception_code: ExceptionCode | None = None
-        for write in writes:
-            result = await command_service.command(
-                write.point.device, write.point.tag, write.value, issuer=issuer
-            )
-            exception_code = _exception_code(
-                result, is_offline=bool(command_service.offline_reason(write.point.device))
-            )
-            if exception_code is not None:
-                self._server.exceptions[exception_code] += 1
-                break  # skip the remaining points; the client gets an exception response
+    async def _respond(self, token: object, result: Awaitable[ExceptionCode | None]) -> None:
+        exception_code = await result
+        if exception_code is not None:
+            self._server.exceptions[exception_code] += 1
         self.session.conclude(token, exception_code)
         self._wake()
-
-
-def _exception_code(result: CommandResult, *, is_offline: bool) -> ExceptionCode | None:
-    """Return the exception code for a command result, or None on success.
-
-    Code 6 (busy) is never used, because it invites the client to retry.
-    """
-    if result.outcome in {Outcome.SENT, Outcome.VERIFIED, Outcome.ACCEPTED}:
-        return None
-    if result.cause is RefusalCause.VALUE:
-        return ExceptionCode.ILLEGAL_DATA_VALUE
-    if result.outcome in {Outcome.UNKNOWN, Outcome.EXPIRED} or is_offline:
-        return ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
-    return ExceptionCode.SERVER_DEVICE_FAILURE
 
 
 class ModbusServer:
@@ -240,7 +258,7 @@ class ModbusServer:
         """
         self.name: Final = name
         self.units: Final = units
-        self.command_service: Final = command_service
+        self.writes: Final = ServerWrites(command_service)
         self.launch: Final = launch
         self.now_ns: Final = now_ns
         self.identity: Final = identity
@@ -299,6 +317,16 @@ class ModbusServer:
     def bind(self, look: SnapshotGetter) -> None:
         """Set the function that returns the latest snapshot of a layout."""
         self._image = look
+        self._watch(look)
+
+    def use_written_values(self, written: WrittenValues) -> None:
+        """Set the port that tracks writes; see `UsesWrittenValues`."""
+        self.writes.written = written
+
+    def _watch(self, get_snapshot: SnapshotGetter | None) -> None:
+        for unit in self.units.values():
+            for register_map in unit.maps.values():
+                register_map.watch(get_snapshot)
 
     def get_snapshot(self, layout: Any) -> Any:
         """Return the latest snapshot of a layout."""
@@ -307,6 +335,13 @@ class ModbusServer:
 
     async def run(self) -> None:
         """Serve until cancelled."""
+        self._watch(self._image)
+        try:
+            await self._serve()
+        finally:
+            self._watch(None)
+
+    async def _serve(self) -> None:
         if self.listener is not None:
             await self.listener.serve()
         elif self.endpoint is not None:

@@ -11,6 +11,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 from drivers.modbus.address import Address
 from drivers.modbus.coding import At, Coding
 from drivers.modbus.encode import encode
+from drivers.modbus.field import DataType
 from drivers.modbus.link import NETWORK, SERIAL, SERIAL_FRAMING, TransportName
 from drivers.modbus.wire.pdu import Table
 from gateway.config.certificate_keys import certificate_files, server_problems
@@ -20,8 +21,10 @@ from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.networks import NetworkField
 from gateway.config.scalars import format_choices, format_value
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
+from gateway.core.conversion import WireForm
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.point_kind import PointKind
 
 CONNECTIONS_MAX: Final = 1024
 _KEYS: Final = {
@@ -210,6 +213,7 @@ class ModbusExposed(Coding, Exposed):
     """One point exposed as registers or coils of a server."""
 
     form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"))
+    supports_command_only: ClassVar[bool] = True
 
     bad: Bad = Field(
         "exception",
@@ -229,6 +233,20 @@ class ModbusExposed(Coding, Exposed):
     @property
     def is_switch(self) -> bool:
         return self.at.table.has_bits or self.value_type() is ValueType.BOOL
+
+    def wire_form(self, value_type: ValueType) -> WireForm | None:  # noqa: ARG002 - the keys alone decide
+        served_type = self.value_type()
+        if served_type is ValueType.STRING:
+            return None
+        if served_type is ValueType.BOOL:
+            return WireForm(kind=PointKind.SWITCH, type=ValueType.BOOL)
+        return WireForm(
+            kind=PointKind.MEASUREMENT,
+            type=ValueType.FLOAT if self.data_type.is_float else ValueType.INT,
+            curve=None if isinstance(self.scale, Address) else self.scale,
+            is_single=self.data_type is DataType.FLOAT32,
+            has_codes=True,
+        )
 
     def sentinel(self) -> bytes | None:
         """Return the raw registers for `bad: {value: …}`, or None if it is not set.
@@ -252,6 +270,11 @@ class ModbusExposed(Coding, Exposed):
         if self.write and not self.at.table.is_writable:
             kind = "an input register" if self.at.table is Table.INPUT_REGISTERS else "a discrete input"
             yield Problem(("write",), f"write for {kind}", "a coil or holding register, or no write")
+        if self.command_only and self.is_part:
+            expected = "a coil or whole registers: every write of the register would send this command"
+            yield Problem(("command_only",), f"command_only for {self.part_text}", expected)
+        if self.command_only and self.quality is not None:
+            yield Problem(("quality",), "quality with command_only", "no quality: the point shows no value")
         if self.bad == "hold" and self.quality is None:
             yield Problem(
                 ("bad",), "hold without quality", "quality: a register that shows when the value is held"

@@ -104,11 +104,14 @@ class Responder:
         queues: Queues | None = None,
         exception_status: Callable[[int], int | ExceptionCode] | None = None,
         custom: Mapping[int, Custom] | None = None,
+        write_masked: Callable[[int, int, int, int], ExceptionCode | DeferredWrite | None] | None = None,
     ) -> None:
         """`exception_status(unit)` returns the eight outputs as 0..255.
 
-        `custom` maps codes 1..127 to handlers.
+        `custom` maps codes 1..127 to handlers. `write_masked(unit, address, mask, bits)` sets the bits in
+        `mask` for function 22; without it, the model's register is read and written.
         """
+        self._write_masked: Final = write_masked or self._read_and_write
         self.model: Final = model
         self._handlers: Final[dict[int, _Handler]] = {
             FunctionCode.READ_COILS: self._read_bits,
@@ -220,13 +223,18 @@ class Responder:
     def _mask_write(self, unit: int, pdu: bytes) -> Reply:
         if len(pdu) != MASK_WRITE.size:
             return exception_response(pdu[0], _VALUE)
-        function, address, and_mask, or_mask = MASK_WRITE.unpack(pdu)
+        _function, address, and_mask, or_mask = MASK_WRITE.unpack(pdu)
+        written = self._write_masked(unit, address, and_mask ^ 0xFFFF, or_mask & ~and_mask)
+        return pdu if written is None else _deferred_or_exception(pdu, written)
+
+    def _read_and_write(
+        self, unit: int, address: int, mask: int, bits: int
+    ) -> ExceptionCode | DeferredWrite | None:
         content = self.model.read_registers(unit, Table.HOLDING_REGISTERS, address, 1)
         if isinstance(content, ExceptionCode):
-            return exception_response(function, content)
-        result = (int.from_bytes(content, "big") & and_mask) | (or_mask & ~and_mask)
-        written = self.model.write_registers(unit, address, result.to_bytes(2, "big"))
-        return pdu if written is None else _deferred_or_exception(pdu, written)
+            return content
+        result = int.from_bytes(content, "big") & ~mask | bits
+        return self.model.write_registers(unit, address, result.to_bytes(2, "big"))
 
     def _read_write(self, unit: int, pdu: bytes) -> Reply:
         size = len(pdu) - READ_WRITE.size

@@ -17,7 +17,7 @@ from drivers.modbus.wire.line_server_session import LineServerSession
 from gateway.aio.clock import SystemClock
 from gateway.aio.listener import EvictionPolicy, Limits
 from gateway.config.load import ConfigErrors, load
-from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.command import CommandResult, Outcome, PartResult, RefusalCause
 from gateway.core.point import Value
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import Compiled, compile_site
@@ -92,6 +92,12 @@ def problems(folder: Path, points: str = N, *, link: str = TCP, unit: int = 1) -
         ("d/x: {at: 'hr:0', type: uint16}", TCP, "a float, as uint16"),
         ("d/run: {at: 'hr:0', type: uint16}", TCP, "a bool, as uint16"),
         ("d/x: {at: 'hr:0', type: float32, write: true}", TCP, "read-only"),
+        ("d/run: {at: 'hr:0', bit: 1, write: true, command_only: true}", TCP, "command_only for bit 1"),
+        (
+            "d/n: {at: 'hr:0', type: uint16, write: true, command_only: true, quality: 'hr:1'}",
+            TCP,
+            "no quality",
+        ),
         ("d/gone: {at: 'hr:0', type: float32}", TCP, "no tag matches"),
     ],
 )
@@ -133,6 +139,16 @@ class FakeCommandService:
         self.commands.append((f"{device}/{tag}", value, issuer))
         outcome = self.outcomes.pop(0) if self.outcomes else Outcome.SENT
         return CommandResult(id="c", outcome=outcome, cause=self.cause)
+
+    async def command_all(self, assignments, *, issuer: str) -> CommandResult:
+        parts = []
+        for item in assignments:
+            result = await self.command(item.device, item.tag, item.value, issuer=issuer)
+            parts.append(PartResult(f"{item.device}/{item.tag}", result))
+            if not result.outcome.is_confirmed:
+                outcome = Outcome.UNKNOWN if len(parts) > 1 else result.outcome
+                return CommandResult(id="c", outcome=outcome, parts=tuple(parts))
+        return CommandResult(id="c", outcome=Outcome.SENT, parts=tuple(parts))
 
     async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
         raise AssertionError("Modbus has no selections")

@@ -99,7 +99,7 @@ def test_sentinel_held_value_and_quality_register() -> None:
             )
         )
     assert seen == [
-        ([0xFFFF, 2], ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND),
+        ([0xFFFF, 2], [0, 2]),
         ([7, 0], [8, 0]),
         ([9, 1], [10, 1]),
         ([0xFFFF, 2], [10, 2]),
@@ -150,7 +150,7 @@ def test_points_that_share_a_register_keep_their_bits() -> None:
 
     def writes_for(data: bytes) -> object:
         writes = sheet.writes(4, data, decode, lambda _: snapshot, 0)
-        return [(change.point.tag, change.value) for change in writes] if isinstance(writes, list) else writes
+        return [(change.served.point.tag, change.value) for change in writes if not change.is_shown]
 
     assert writes_for(b"\xab\x61") == [("t1", 6)], "only changed values are written"
     assert writes_for(b"\xab\x51") == []
