@@ -6,10 +6,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
+from gateway.config.bridge_types import (
+    CODE_REMEDIES,
+    TYPE_DESCRIPTIONS,
+    is_operated,
+    is_value_of,
+    kind_problem,
+    type_remedy,
+)
 from gateway.config.calculated import Calculated
 from gateway.config.exposures import Exposures
 from gateway.config.faults import Collector, locate, validate
@@ -19,34 +27,12 @@ from gateway.config.publish import Report
 from gateway.config.scalars import choice, did_you_mean, format_value
 from gateway.config.selection import Selection
 from gateway.config.site import BridgedPoint, BridgeRule, DeviceSpec, ExposeRule
+from gateway.config.tag import Tag
 from gateway.config.tree import Mapping, Node, Scalar, Sequence, is_null, to_python
 from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import PathPart, Problem
 from gateway.core.point import NUMBER_TYPES, Point, Value, ValueType, with_device
-
-_CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
-    ValueType.BOOL: bool,
-    ValueType.INT: int,
-    ValueType.FLOAT: (int, float),
-    ValueType.STRING: str,
-    ValueType.BYTES: (),
-    ValueType.STRUCTURE: (),
-}
-_TYPE_DESCRIPTIONS: Final = {
-    ValueType.BOOL: "true or false",
-    ValueType.INT: "an integer",
-    ValueType.FLOAT: "a number",
-    ValueType.STRING: "a string",
-    ValueType.BYTES: "bytes",
-    ValueType.STRUCTURE: "an array or a structure",
-}
-_CONVERSION_HINTS: Final = {  # (source type, target type) → suggested conversion expression
-    (ValueType.FLOAT, ValueType.INT): "expr: round(value)",
-    (ValueType.BOOL, ValueType.INT): "expr: int(value)",
-    (ValueType.BOOL, ValueType.FLOAT): "expr: float(value)",
-    (ValueType.INT, ValueType.BOOL): "expr: value != 0",
-    (ValueType.FLOAT, ValueType.BOOL): "expr: value > 0",
-}
+from gateway.core.point_kind import PointKind, PointTraits
 
 
 def _validate_bad(value: object) -> object:
@@ -128,8 +114,8 @@ class DeviceBridge(BridgeSource):
     quality: Text | None = Field(
         None,
         min_length=1,
-        description="A second tag that receives the quality: 0 good, 1 uncertain, 2 bad. A bool tag receives "
-        "true for good.",
+        description="A second tag that receives the quality: 0 good, 1 uncertain, 2 bad or not written. "
+        "A bool tag receives true for good.",
     )
     deadband: float = Field(
         0,
@@ -147,6 +133,12 @@ class DeviceBridge(BridgeSource):
         False,
         description="Whether the source is expected to react to the written values, like the process value "
         "of a controller. If false, a bridge whose written values loop back to its source is stopped.",
+    )
+    restore: Literal["set-points", "on-return", "always", "never"] = Field(
+        "set-points",
+        description="When a target that has another value is written again. set-points: after an outage, "
+        "except switches; on-return: switches too; always: also after a local change; never: not at all, and "
+        "the difference is not reported. Pulses, steps and double commands are never repeated.",
     )
     report: Report = Field(
         default_factory=defaults(Report), description="Which values are written, and how often."
@@ -289,6 +281,7 @@ class Bridges:
                 (position, found_text, f"an existing device/tag{hint}"), device=device
             )
         points: list[BridgedPoint] = []
+        stopped: list[Problem] = []
         for source, texts in matched:
             target = self._target(node, "to", _fill_wildcards(model.to, texts), source)
             quality = None
@@ -296,13 +289,23 @@ class Bridges:
                 quality = self._target(node, "quality", _fill_wildcards(model.quality, texts), source)
             if target is None or (quality is None and model.quality is not None):
                 continue
-            mismatch = _type_mismatch(model, source, target, quality)
+            source_traits, target_traits = self._tag(source).traits(), self._tag(target).traits()
+            remedy = type_remedy(source_traits, target_traits)
+            mismatch = _type_mismatch(model, source, target, quality, remedy)
             if mismatch is not None:
                 self._errors.add((locate(node, mismatch.path, position), mismatch.found, mismatch.expected))
                 continue
+            for warning in _warnings(model, source_traits, self._tag(target).device_traits()):
+                self._errors.warn((locate(node, warning.path, position), warning.found, warning.expected))
+            if model.expr is None and (reason := kind_problem(source_traits, target_traits)):
+                found = f"{source.name}, which is not written to {target.name} because {reason}"
+                stopped.append(Problem((*path, "to"), found, CODE_REMEDIES[target_traits.command_kind]))
             source_point = self._source_point(source, model, target, path)
             points.append(BridgedPoint(source=source_point, target=target, quality=quality))
-        yield BridgeRule(index=index, model=model, points=tuple(points), path=path)
+        yield BridgeRule(index=index, model=model, points=tuple(points), path=path, stopped=tuple(stopped))
+
+    def _tag(self, point: Point) -> Tag:
+        return self._devices[point.device].tags[point.tag].model
 
     def _matching(self, pattern: str) -> Iterator[tuple[Point, tuple[str, ...]]]:
         """Yield each point that matches the pattern, with the substrings matched by the `*` wildcards."""
@@ -356,45 +359,50 @@ class Bridges:
 
 
 def _type_mismatch(
-    model: DeviceBridge, source: Point, target: Point, quality: Point | None
+    model: DeviceBridge, source: Point, target: Point, quality: Point | None, remedy: str
 ) -> Problem | None:
     """Return the first type mismatch between the source, the target and the bridge settings, or None."""
     source_type, target_type = source.type, target.type
-    if (
-        model.expr is None
-        and source_type is not target_type
-        and (source_type, target_type) != (ValueType.INT, ValueType.FLOAT)
-    ):
-        remedy = _CONVERSION_HINTS.get(
-            (source_type, target_type), f"a point that is {_TYPE_DESCRIPTIONS[target_type]}"
-        )
+    if model.expr is None and remedy:
         problem = (
-            f"source {source.name} ({_TYPE_DESCRIPTIONS[source_type]}) for target {target.name} "
-            f"({_TYPE_DESCRIPTIONS[target_type]})"
+            f"source {source.name} ({TYPE_DESCRIPTIONS[source_type]}) for target {target.name} "
+            f"({TYPE_DESCRIPTIONS[target_type]})"
         )
         return Problem(("to",), problem, remedy)
     if model.deadband and target_type not in NUMBER_TYPES:
         return Problem(
             ("deadband",),
-            f"deadband for {_TYPE_DESCRIPTIONS[target_type]}",
+            f"deadband for {TYPE_DESCRIPTIONS[target_type]}",
             "no deadband, because it only applies to numbers",
         )
-    if not _is_value(model.substitute, target_type):
+    if not is_value_of(model.substitute, target_type):
         return Problem(
             ("bad", "value"),
             f"{format_value(model.substitute)} for {target.name}",
-            _TYPE_DESCRIPTIONS[target_type],
+            TYPE_DESCRIPTIONS[target_type],
         )
     if quality is not None and quality.type not in {ValueType.BOOL, *NUMBER_TYPES}:
-        problem = f"{quality.name} ({_TYPE_DESCRIPTIONS[quality.type]}) as the quality tag"
+        problem = f"{quality.name} ({TYPE_DESCRIPTIONS[quality.type]}) as the quality tag"
         return Problem(("quality",), problem, "a numeric or bool tag")
     return None
 
 
-def _is_value(value: Value, kind: ValueType) -> bool:
-    if value is None:
-        return True
-    return isinstance(value, _CLASSES[kind]) and (kind is ValueType.BOOL or not isinstance(value, bool))
+def _warnings(model: DeviceBridge, source: PointTraits, target: PointTraits) -> Iterator[Problem]:
+    """Yield the settings that are valid, but do not have the effect that they suggest."""
+    is_truth_test = (model.expr or "").replace(" ", "") in {"value!=0", "value>0", "bool(value)"}
+    if source.kind is PointKind.DOUBLE and is_truth_test:
+        found = "an expr that is also true while the double point is off (1)"
+        yield Problem(("expr",), found, "no expr: a double point is converted to a switch without one")
+    if not is_operated(target):
+        return
+    for path, is_set in (
+        (("report", "heartbeat"), model.report.heartbeat_ns > 0),
+        (("report", "on"), model.report.on == "scan"),
+        (("restore",), model.restore in {"on-return", "always"}),
+    ):
+        if is_set:
+            found = f"{path[-1]!r} for a pulse, step or double command, which is never repeated"
+            yield Problem(path, found, f"no {path[-1]!r}")
 
 
 def _fill_wildcards(text: str, texts: tuple[str, ...]) -> str:

@@ -12,6 +12,7 @@ from gateway.core.alarms import Alarms
 from gateway.core.feature import Stage
 from gateway.core.service import Service
 from gateway.core.written_values import WrittenValues
+from gateway.core.written_values import WrittenValues
 from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.deliveries import Deliveries
@@ -29,6 +30,7 @@ def _bridges(ports: Ports) -> Service[Any]:
     return Bridges(
         commands=ports.host(CommandDispatcher),
         read=ports.read,
+        device_has=ports.host(WrittenValues).device_has,
         clock=ports.clock,
         launch=ports.supervisor.launch,
     )

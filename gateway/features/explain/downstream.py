@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from gateway.config.calculated import CalculatedTag, ResettableCounterTag
+from gateway.core.conversion import step_operation
 from gateway.core.explain_steps import Step
 from gateway.core.point import Point, Value
+from gateway.core.point_kind import PointKind
 from gateway.core.quality import Quality
-from gateway.pipeline.plan.bridges import routes_of
+from gateway.pipeline.bridges.route import Route
+from gateway.pipeline.plan.bridges import route_of
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.descriptions import display_value
 from gateway.pipeline.plan.planners import Planners
@@ -22,15 +25,8 @@ def downstream_steps(compiled: Compiled, point: Point, value: Value, quality: Qu
             if _origin(compiled, bridged.source) != point.name:
                 continue
             description, derived, derived_quality = _derive(compiled, bridged.source, value, quality)
-            for route in routes_of(rule, bridged):
-                target_value = route.target_value(derived, derived_quality)
-                is_held = target_value is None and not route.shows_quality
-                name = f"→ {route.target.name}{description if not route.shows_quality else ': the quality'}"
-                yield Step(
-                    name="bridge",
-                    how=f"{name}: not written" if is_held else name,
-                    value=display_value(target_value),
-                )
+            route = route_of(site, compiled.links, rule, bridged)
+            yield from _bridge_steps(route, description, derived, derived_quality)
     for name, texts in Planners(site).columns().items():
         if point.name in texts:
             yield Step(name=name, how=texts[point.name], value=display_value(value))
@@ -39,12 +35,31 @@ def downstream_steps(compiled: Compiled, point: Point, value: Value, quality: Qu
     for exposure in site.expose:
         for exposed in exposure.points:
             if _origin(compiled, exposed.point) == point.name:
-                description, derived, _quality = _derive(compiled, exposed.point, value, quality)
+                description, derived, derived_quality = _derive(compiled, exposed.point, value, quality)
+                wire = exposed.model.wire_form(exposed.point.type)
+                if wire is not None and wire.kind in {PointKind.SWITCH, PointKind.DOUBLE}:
+                    derived, _quality = exposed.conversion(wire).to_wire(derived, derived_quality)
                 address = f"{exposure.link}/{exposed.model.place(point.name)}"
                 if description or address not in addresses:
                     addresses[address] = (description, derived)
     for address, (description, derived) in addresses.items():
         yield Step(name="server", how=f"{address}{description}", value=display_value(derived))
+
+
+def _bridge_steps(route: Route, description: str, value: Value, quality: Quality) -> Iterator[Step]:
+    """Yield the steps for the target of a bridge and for its `quality` tag."""
+    written, code = route.convert(value, quality)
+    how = f"→ {route.target.name}{description}"
+    if route.conversion is not None and route.conversion.point.kind is not route.command_kind:
+        how += f", as a {route.command_kind.value}"
+    if written is None or route.is_at_rest(written):
+        how += f": not written, because {route.problem}" if route.problem else ": not written"
+    elif route.command_kind is PointKind.STEP and (operation := step_operation(written)) is not None:
+        how += f": {operation.value}"
+    yield Step(name="bridge", how=how, value=display_value(written))
+    if route.quality is not None:
+        shown = display_value(route.quality.quality_value(code))
+        yield Step(name="bridge", how=f"→ {route.quality.target.name}: the quality", value=shown)
 
 
 def _origin(compiled: Compiled, point: Point) -> str:

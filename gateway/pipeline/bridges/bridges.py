@@ -1,36 +1,38 @@
-"""Bridges turn a reported change of one point into a command to another device, without a broker.
+"""Bridges keep tags of one device up to date with points of another, without a broker.
 
-Only the newest value for each target is queued. Each target device is served independently, so a slow or
-offline device does not delay the others.
+Each target has a desired value (`active_route`), which its device's `lane` writes and `comparison` checks
+against later readings. Lanes are independent, so a slow or offline device does not delay the others.
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
+from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Layout, Value
 from gateway.core.ports import AutomaticCommands
+from gateway.core.quality import COMM_LOST, Quality
+from gateway.core.service import ServiceHealth
 from gateway.core.tasks import Launch
-from gateway.pipeline.bridges.lane import ActiveRoute, Lane, PendingValue, Read
+from gateway.pipeline.bridges.active_route import EDGES_MAX, ActiveRoute, Report
+from gateway.pipeline.bridges.comparison import Comparison, DeviceHas, Read
+from gateway.pipeline.bridges.lane import Lane
 from gateway.pipeline.bridges.loop_detector import LoopDetector
-from gateway.pipeline.bridges.route import Bridge, BridgePlan, Route
-from gateway.pipeline.bridges.status import BridgeStatus, bridge_status
+from gateway.pipeline.bridges.route import TARGET_STREAM, Bridge, BridgePlan, Route, TargetKind
+from gateway.pipeline.bridges.status import BridgeStatus, bridge_status, bridge_warnings
 from gateway.pipeline.flow.service import FlowService, Subscription
-
-_log = logging.getLogger("gateway.bridge")
 
 STOP_S: Final = 0.3  # grace period at shutdown for commands in flight
 WAITING: Final = Bound(
     noun="bridge_waiting",
     unit="values",
-    what="values queued for bridge targets, the newest for each",
-    beyond="a newer value replaces the queued one",
+    what="values queued for bridge targets: the newest set-point, or the edges of a switch",
+    beyond="a newer value replaces the queued ones",
     lost="replaced",
 )
 
@@ -38,15 +40,19 @@ WAITING: Final = Bound(
 class Bridges(FlowService[BridgePlan]):
     """Runs all bridges to devices. It accepts reports like an outbox, but queues values only in memory."""
 
-    def __init__(self, *, commands: AutomaticCommands, read: Read, clock: Clock, launch: Launch) -> None:
-        """`read(device, tag)` returns a target's current reading. No writes or tasks start before `open`."""
+    def __init__(
+        self, *, commands: AutomaticCommands, read: Read, device_has: DeviceHas, clock: Clock, launch: Launch
+    ) -> None:
+        """`read(device, tag)` returns a tag's current reading. No writes or tasks start before `open`."""
         self._is_open = False
         self._commands = commands
         self._read = read
+        self._comparison = Comparison(read=read, device_has=device_has)
         self._clock = clock
         self._launch = launch
         self._lanes: dict[str, Lane] = {}
         self._columns: dict[str, dict[Layout, dict[int, tuple[ActiveRoute, ...]]]] = {}
+        self._unreachable: set[ActiveRoute] = set()  # targets whose last reading is comm-lost
         self.active_routes: dict[Route, ActiveRoute] = {}
         self.lag: Final = 0  # a bridge never applies backpressure to readers
         self.is_replaying: Final = False  # a bridge never replays from disk
@@ -56,7 +62,7 @@ class Bridges(FlowService[BridgePlan]):
     def connect(self, section: BridgePlan) -> Iterable[Subscription]:
         """Install the plan's bridges and subscribe to their streams. Implements `FlowService.connect`."""
         self.set(section.bridges)
-        return [(stream, (self,)) for stream in section.streams]
+        return [(stream, (self,)) for stream in (*section.streams, section.targets) if stream is not None]
 
     # `connect` has already applied the plan
     async def start(self, section: BridgePlan) -> None:  # noqa: ARG002
@@ -65,7 +71,16 @@ class Bridges(FlowService[BridgePlan]):
 
     # `connect` has already applied the plan
     async def reload(self, section: BridgePlan) -> bool:  # noqa: ARG002
-        """Return True, because `connect` has already applied the new plan."""
+        """Pass the current values to new bridges, because a source may not report again for a long time.
+
+        A switch waits for its source's next report, so that a reload by itself switches nothing.
+        """
+        for route, active in self.active_routes.items():
+            is_switched = route.kind in {TargetKind.SWITCH, TargetKind.DOUBLE}
+            if active.seen is None and active.value_route is None and not is_switched:
+                reading = self._read(route.source.device, route.source.tag)
+                if reading is not None and reading.received_ns:
+                    self._accept(active, reading.value, reading.quality, Report.STATE)
         return True
 
     async def stop(self) -> None:
@@ -75,6 +90,23 @@ class Bridges(FlowService[BridgePlan]):
     def status(self) -> tuple[BridgeStatus, ...]:
         """Return the status of each bridge for `/v1/status`."""
         return bridge_status(self.routes_by_bridge())
+
+    def health(self) -> ServiceHealth:
+        """Return a warning for each bridge with a value that was not written."""
+        return ServiceHealth(warnings=bridge_warnings(self.routes_by_bridge()))
+
+    def each_second(self) -> None:
+        """Check the target devices for outages."""
+        for lane in self._lanes.values():
+            lane.each_second()
+
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
+        """Record another sender's command to a target, so that the bridge does not undo it."""
+        active = self._route_to(command.device, command.tag)
+        is_executed = result.outcome.is_confirmed or result.outcome is Outcome.UNKNOWN
+        if active is not None and is_executed and command.issuer != active.route.issuer:
+            active.yield_to(command.value)
+            self._lane_of(active).compare(active)
 
     # Internal methods, also used for dry runs
 
@@ -98,6 +130,8 @@ class Bridges(FlowService[BridgePlan]):
     def set(self, bridges: Iterable[Bridge]) -> None:
         """Replace the bridges. Unchanged routes keep their queued values, and loop detection is reset."""
         previous, self.active_routes = self.active_routes, {}
+        for lane in self._lanes.values():
+            lane.routes.clear()
         self._columns = {
             bridge.name: {
                 layout: {
@@ -110,99 +144,105 @@ class Bridges(FlowService[BridgePlan]):
         }
         for route, active in previous.items():
             if route not in self.active_routes:
-                active.lane.discard(active)
-                active.state = "gone"
-        in_use = {active.lane for active in self.active_routes.values()}
-        self._lanes = {name: lane for name, lane in self._lanes.items() if lane.waiting or lane in in_use}
+                active.quality_route = None
+                active.stop()
+                self._lane_of(active).update(active)
+                self._unreachable.discard(active)
+        self._lanes = {name: lane for name, lane in self._lanes.items() if lane.routes}
 
     def _active_route(self, route: Route, previous: Mapping[Route, ActiveRoute]) -> ActiveRoute:
         device = route.target.device
-        lane = self._lanes.get(device)
-        if lane is None:
-            lane = self._lanes[device] = Lane(
+        if device not in self._lanes:
+            self._lanes[device] = Lane(
                 device,
                 commands=self._commands,
-                read=self._read,
+                comparison=self._comparison,
+                lane_of=self._lane_of,
                 clock=self._clock,
                 launch=self._launch,
-                is_open=self._is_open,
             )
-        active = previous.get(route) or ActiveRoute(route, lane)
-        active.loop_detector = LoopDetector()
-        if active.state == "loop":
-            active.state = "idle"
-        self.active_routes[route] = active
+            if self._is_open:
+                self._lanes[device].open()
+        active = previous.get(route) or ActiveRoute(route)
+        active.loop_detector, active.is_stopped = LoopDetector(), False
+        self.active_routes[route] = self._lanes[device].routes[route.target.tag] = active
+        active.value_route = None
+        if route.quality is not None:
+            active.quality_route = self._active_route(route.quality, previous)
+            active.quality_route.value_route = active
         return active
 
+    def _lane_of(self, active: ActiveRoute) -> Lane:
+        return self._lanes[active.route.target.device]
+
+    def _route_to(self, device: str, tag: str) -> ActiveRoute | None:
+        lane = self._lanes.get(device)
+        return None if lane is None else lane.routes.get(tag)
+
     def drain_pending(self) -> dict[str, Value]:
-        """Remove and return the queued values, keyed by device/tag."""
+        """Treat the queued values as written, and return the last one for each target, by device/tag."""
         values: dict[str, Value] = {}
-        for lane in self._lanes.values():
-            values |= {active.route.target.name: pending.value for active, pending in lane.waiting.items()}
-            lane.waiting.clear()
+        now_ns = self._clock.monotonic_ns()
+        for route, active in self.active_routes.items():  # each quality comes after its value
+            first = None if active.outcomes or active.queue else active.desired
+            if first is not None and not route.is_at_rest(first.value):
+                active.request(first)  # a test case describes a change, also in its first scan
+            while active.queue:
+                values[route.target.name] = active.start_write(now_ns)
+                active.finish_write(CommandResult(id="", outcome=Outcome.SENT), now_ns)
+            active.loop_detector.clear_suspicion()
+            self._lane_of(active).update(active)
         return values
 
     def routes_by_bridge(self) -> Iterator[tuple[str, list[ActiveRoute]]]:
-        """Yield the name and the active routes of each bridge."""
+        """Yield the name and the active routes of each bridge, including those to `quality` tags."""
         for name, layouts in self._columns.items():
-            yield (
-                name,
-                [active for columns in layouts.values() for routes in columns.values() for active in routes],
-            )
+            values = [
+                active for columns in layouts.values() for routes in columns.values() for active in routes
+            ]
+            yield name, values + [active.quality_route for active in values if active.quality_route]
 
     def levels(self) -> tuple[Level, ...]:
         """Return the number of queued values and its limit."""
-        waiting = sum(len(lane.waiting) for lane in self._lanes.values())
+        waiting = sum(len(active.queue) for active in self.active_routes.values())
+        limit = sum(1 if route.kind is TargetKind.SET_POINT else EDGES_MAX for route in self.active_routes)
         replaced = sum(active.replaced for active in self.active_routes.values())
-        return (WAITING.at(waiting, len(self.active_routes), replaced),)
+        return (WAITING.at(waiting, limit, replaced),)
 
     def offer(self, batch: Batch, stream: str) -> None:
-        """Accept a batch of reports (changes, heartbeats or events) for the bridge named `stream`."""
-        by_column = self._columns.get(stream, {}).get(batch.layout)
-        if by_column is None or batch.cause is Cause.HISTORY:  # historical values are never written
+        """Accept reports (changes, heartbeats or events) for the bridge named `stream`, or of the targets."""
+        if batch.cause is Cause.HISTORY:  # historical values are never written
             return
-        quality = batch.quality
-        # current state, not a change
-        is_snapshot = batch.kind is Kind.EVENT and batch.cause is not Cause.EVENT
-        for row, column in enumerate(
-            batch.columns if batch.columns is not None else range(len(batch.values))
-        ):
+        if stream == TARGET_STREAM:
+            self._on_target_readings(batch)
+            return
+        by_column = self._columns.get(stream, {}).get(batch.layout, {})
+        report = Report.CYCLE
+        if batch.kind is Kind.EVENT:
+            report = Report.EVENT if batch.cause is Cause.EVENT and not batch.is_retained else Report.STATE
+        columns = batch.columns if batch.columns is not None else range(len(batch.values))
+        for column, value, quality in zip(columns, batch.values, batch.quality_column(), strict=True):
             for active in by_column.get(column, ()):
-                value, row_quality = (
-                    batch.values[row],
-                    quality[row] if isinstance(quality, tuple) else quality,
-                )
-                target_value = active.route.target_value(value, row_quality)
-                is_update = not is_snapshot
-                # rewrite the quality on a heartbeat, but not on a value change
-                if active.route.shows_quality:
-                    is_update = batch.kind is Kind.SCAN and value == active.seen
-                active.seen = value
-                if is_update or target_value != active.last:
-                    self._enqueue(active, target_value)
+                self._accept(active, value, quality, report)
 
-    def _enqueue(self, active: ActiveRoute, target_value: Value) -> None:
-        if active.state == "loop":
-            return
-        if target_value is None:  # a queued value no longer matches the source
-            active.lane.discard(active)
-            active.state = "held"
-            return
-        now_ns = self._clock.monotonic_ns()
-        if target_value != active.last:
-            active.last = target_value
-            hold_ns = active.loop_detector.record_change(now_ns) if active.route.needs_loop_detection else 0
-            if hold_ns is None:
-                self._stop(active)
-                return
-            active.not_before_ns = now_ns + hold_ns
-        active.lane.enqueue(active, PendingValue(target_value, now_ns))
+    def _accept(self, active: ActiveRoute, value: Value, quality: Quality, report: Report) -> None:
+        seen = active.seen
+        active.accept(value, quality, report, self._clock.monotonic_ns())
+        self._lane_of(active).update(active, repeats_quality=report is Report.CYCLE and seen == active.seen)
 
-    def _stop(self, active: ActiveRoute) -> None:
-        active.state = "loop"
-        active.lane.discard(active)
-        facts = {
-            "bridge": active.name,
-            "expected": "a source that does not depend on the target; a reload restarts the bridge",
-        }
-        _log.error("bridge stopped: feedback loop from its target to its source", extra=facts)
+    def _on_target_readings(self, batch: Batch) -> None:
+        """Record the outages that the readings show, however short, and compare the targets."""
+        changed = []
+        for point, _value, quality, _time in batch.rows():
+            if (active := self._route_to(point.device, point.tag)) is None:
+                continue
+            if quality & COMM_LOST:
+                self._unreachable.add(active)
+                self._lane_of(active).record_outage(active, self._clock.monotonic_ns())
+                continue
+            if active in self._unreachable:
+                self._unreachable.remove(active)
+                self._lane_of(active).record_outage(active, batch.monotonic_ns - 1)
+            changed.append(active)
+        for active in changed:
+            self._lane_of(active).compare(active)

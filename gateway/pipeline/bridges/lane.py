@@ -1,262 +1,149 @@
-"""The queue of bridge values for one target device, and the outcomes of their commands.
-
-An unanswered command is never retried blindly. The target's reading shows whether it was executed, and it is
-resent only if that value differs.
-"""
+"""Writes the values of all bridges to one target device, and watches that device for outages."""
 
 from __future__ import annotations
 
 import asyncio
-import logging
-from collections import Counter
 from collections.abc import Callable
-from typing import Final, TypeAlias
-
-import msgspec
+from typing import Final
 
 from gateway.core.clock import Clock
-from gateway.core.command import CommandResult, Outcome, RefusalCause
-from gateway.core.point import Value
+from gateway.core.command import Outcome
 from gateway.core.ports import AutomaticCommands
-from gateway.core.quality import is_good, of_value
-from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
-from gateway.pipeline.bridges.loop_detector import LoopDetector
-from gateway.pipeline.bridges.route import Route
+from gateway.pipeline.bridges.active_route import ActiveRoute, DesiredValue, Doubt
+from gateway.pipeline.bridges.comparison import Comparison
 
-_log = logging.getLogger("gateway.bridge")
-
-CHECK_INTERVAL_NS: Final = 1_000_000_000  # check interval for an offline device or an unanswered command
-RETRY_DELAY_NS: Final = 1_000_000_000  # retry delay after a transient rejection
-UNCONFIRMED_NS_MAX: Final = 60_000_000_000  # timeout for a reading that resolves an unanswered command
-# Limit (Commands): Attempts of a bridge to write one value to a device that does not respond.
-# Beyond: The value is discarded.
-TRIES_MAX: Final = 3  # unanswered, unexecuted commands per value
-ROUNDING_TOLERANCE: Final = 1e-4  # relative tolerance for the rounding of a number stored in a register
-
-Read: TypeAlias = Callable[[str, str], Reading | None]
-
-
-class PendingValue(msgspec.Struct, frozen=True):
-    """A value that is waiting to be written to a bridge target."""
-
-    value: Value
-    since_ns: int  # monotonic time at which it was reported
-
-
-class _UnconfirmedWrite(msgspec.Struct, frozen=True):
-    """An unanswered command whose outcome is unknown."""
-
-    pending: PendingValue
-    since_ns: int
-
-
-class ActiveRoute:
-    """The runtime state of a route, including the outcome of its last value."""
-
-    __slots__ = (
-        "lane",
-        "last",
-        "loop_detector",
-        "not_before_ns",
-        "outcomes",
-        "rejection_reason",
-        "replaced",
-        "result",
-        "route",
-        "seen",
-        "state",
-        "tries",
-    )
-
-    def __init__(self, route: Route, lane: Lane) -> None:
-        self.route: Final = route
-        self.lane: Final = lane
-        self.last: Value = None  # last value requested for the target
-        self.seen: Value = None  # last source value, before conversion
-        self.state = "idle"  # held, waiting, sent, verified, rejected, unknown, expired, loop, gone
-        self.result: CommandResult | None = None  # result of the last command
-        self.rejection_reason = ""  # reason for a transient rejection of the pending value
-        self.not_before_ns = 0
-        self.outcomes: Final = Counter[Outcome]()
-        self.replaced = 0  # values replaced by newer ones before they were written
-        self.tries = 0  # unanswered commands for the current value
-        self.loop_detector = LoopDetector()
-
-    @property
-    def name(self) -> str:
-        """The route's display name, `source → target`."""
-        return f"{self.route.source_name} → {self.route.target.name}"
-
-    @property
-    def error(self) -> str:
-        """The reason why the target does not match the source, or "" if it does."""
-        if self.state == "waiting":
-            return self.lane.offline_reason() or self.rejection_reason
-        if self.state == "loop":
-            return "feedback loop: values written to the target come back to the source"
-        if self.state == "held":
-            return f"{self.route.source_name} has no value to write"
-        if self.state == "expired":
-            return "a queued value expired"
-        return "" if self.result is None or self.state in {"sent", "verified"} else self.result.reason
+CHECK_INTERVAL_S: Final = 1.0  # check interval for an offline device
+OVERFLOW_SHOWN_NS: Final = 60_000_000_000  # duration of the warning about dropped edges
 
 
 class Lane:
-    """Writes to one target device, one command at a time. Only the newest value for each tag is queued."""
+    """Writes to one target device, one command at a time. Its tags take turns."""
 
     def __init__(
         self,
         device: str,
         *,
         commands: AutomaticCommands,
-        read: Read,
+        comparison: Comparison,
+        lane_of: Callable[[ActiveRoute], Lane],
         clock: Clock,
         launch: Launch,
-        is_open: bool,
     ) -> None:
-        """`is_open` indicates whether tasks may be launched yet. If not, values are queued until `open`."""
+        """Create a lane that queues values, and launches no task, until `open`."""
         self.device: Final = device
-        self._is_open = is_open
-        self.waiting: Final[dict[ActiveRoute, PendingValue]] = {}
+        self.routes: Final[dict[str, ActiveRoute]] = {}  # by target tag
+        self.waiting: Final[dict[ActiveRoute, None]] = {}  # routes with queued values, in order
+        self._uncompared: Final[dict[ActiveRoute, None]] = {}
         self._commands = commands
-        self._read = read
-        self._unconfirmed: dict[ActiveRoute, _UnconfirmedWrite] = {}
+        self._comparison = comparison
+        self._lane_of = lane_of  # a `quality` tag may belong to another device
         self._clock = clock
         self._launch = launch
-        self._is_running = False
+        self._is_open = False
+        self._online_ns: int | None = 0  # when the device returned; None while it is offline
         self._woken = asyncio.Event()
-        self.idle: Final = asyncio.Event()  # set while no command is in flight
+        self.idle: Final = asyncio.Event()  # set while the lane has no task
         self.idle.set()
-
-    def enqueue(self, active: ActiveRoute, pending: PendingValue) -> None:
-        """Queue a value, replacing any value still queued for the same route."""
-        if active in self.waiting:
-            active.replaced += 1
-        active.tries = 0
-        self.waiting[active] = pending
-        self._unconfirmed.pop(active, None)
-        active.state = "waiting"
-        self._woken.set()
-        self._start()
-
-    def discard(self, active: ActiveRoute) -> None:
-        """Discard the route's queued value and pending check. A command in flight continues."""
-        self.waiting.pop(active, None)
-        self._unconfirmed.pop(active, None)
-        self._woken.set()
 
     def open(self) -> None:
         """Start writing the queued values."""
         self._is_open = True
         self._start()
 
+    def update(self, active: ActiveRoute, *, repeats_quality: bool = False) -> None:
+        """Schedule the writes that follow from a change of the route's state, including its quality."""
+        if active.doubt:
+            self._uncompared[active] = None
+        if active.queue:
+            self.waiting[active] = None
+            self._start()
+        else:
+            self.waiting.pop(active, None)
+        self._woken.set()
+        quality = active.quality_route
+        if quality is not None and (code := active.quality_code()) is not None:
+            value = quality.route.quality_value(code)
+            is_repeated = repeats_quality and quality.route.repeats
+            if is_repeated or quality.desired is None or quality.desired.value != value:
+                quality.request(DesiredValue(value, self._clock.monotonic_ns(), code))
+                self._lane_of(quality).update(quality)
+
+    def compare(self, active: ActiveRoute) -> None:
+        """Compare a target with its desired value now, or as soon as it has a reading that can tell."""
+        now_ns, online_ns = self._clock.monotonic_ns(), self._online_ns
+        is_done = online_ns is not None and self._comparison.apply(active, now_ns=now_ns, online_ns=online_ns)
+        if active.overflow_ns is not None and now_ns - active.overflow_ns > OVERFLOW_SHOWN_NS:
+            active.overflow_ns = None
+        if is_done and active.overflow_ns is None:
+            self._uncompared.pop(active, None)
+        else:
+            self._uncompared[active] = None
+        self.update(active)
+
+    def record_outage(self, active: ActiveRoute, at_ns: int) -> None:
+        """Record that a target was unreachable at the monotonic time `at_ns`."""
+        active.add_doubt(Doubt.RETURNED, at_ns)
+        if active.outcome != Outcome.UNKNOWN.value:  # otherwise the write itself may cause the outages
+            active.tries = 0
+        self._uncompared[active] = None
+
+    def each_second(self) -> None:
+        """Check whether the device is online, and repeat the comparisons that had no result."""
+        if not self._offline_reason():
+            for active in list(self._uncompared):
+                self.compare(active)
+
+    def _offline_reason(self) -> str:
+        """Return why the device accepts no commands, or an empty string, and record a change."""
+        reason = self._commands.offline_reason(self.device)
+        if reason and self._online_ns is not None:
+            self._online_ns = None
+            for active in self.routes.values():
+                self.record_outage(active, self._clock.monotonic_ns())
+        elif not reason and self._online_ns is None:
+            self._online_ns = self._clock.monotonic_ns()
+        return reason
+
     def _start(self) -> None:
-        if self._is_open and self.waiting and not self._is_running:
-            self._is_running = True
+        if self._is_open and self.waiting and self.idle.is_set():
             self.idle.clear()
             self._launch(f"bridge to {self.device}", self._run())
 
-    def offline_reason(self) -> str:
-        """Return why the device cannot be written to now, or "" if it can."""
-        return self._commands.offline_reason(self.device)
-
     async def _run(self) -> None:
         try:
-            while self.waiting or self._unconfirmed:
-                self._woken.clear()
+            while self.waiting:
                 now_ns = self._clock.monotonic_ns()
-                self._drop_expired(now_ns)
-                self._check_unconfirmed(now_ns)
-                active = next((queued for queued in self.waiting if queued.not_before_ns <= now_ns), None)
-                if active is None:
-                    await self._pause(now_ns)
-                elif self.offline_reason():
-                    await asyncio.sleep(CHECK_INTERVAL_NS / 1e9)
+                if reason := self._offline_reason():
+                    for blocked in list(self.waiting):
+                        blocked.block(reason)
+                        blocked.drop_expired(now_ns)
+                        self.update(blocked)
+                    await asyncio.sleep(CHECK_INTERVAL_S)
+                elif due := next((active for active in self.waiting if active.not_before_ns <= now_ns), None):
+                    await self._write(due, now_ns)
                 else:
-                    await self._write(active, self.waiting.pop(active))
+                    await self._pause(min(active.not_before_ns for active in self.waiting) - now_ns)
         finally:
-            self._is_running = False
             self.idle.set()
 
-    async def _pause(self, now_ns: int) -> None:
-        """Wait until a queued value is due, a new one arrives, or an unanswered command should be checked."""
-        due_ns = [queued.not_before_ns for queued in self.waiting]
-        if self._unconfirmed:
-            due_ns.append(now_ns + CHECK_INTERVAL_NS)
-        if due_ns:
-            try:
-                async with asyncio.timeout((min(due_ns) - now_ns) / 1e9):
-                    await self._woken.wait()
-            except TimeoutError:
-                pass  # the timeout is the expected wake-up
+    async def _pause(self, duration_ns: int) -> None:
+        """Wait until a queued value is due, or a route changes."""
+        self._woken.clear()
+        try:
+            async with asyncio.timeout(duration_ns / 1e9):
+                await self._woken.wait()
+        except TimeoutError:
+            pass  # the timeout is the expected wake-up
 
-    def _check_unconfirmed(self, now_ns: int) -> None:
-        """Check unanswered commands against the target's reading, and requeue those whose value differs."""
-        for active, unanswered in list(self._unconfirmed.items()):
-            target = active.route.target
-            reading = self._read(target.device, target.tag)
-            if reading is not None and self.offline_reason():
-                self._unconfirmed[active] = _UnconfirmedWrite(unanswered.pending, now_ns)
-            elif reading is None or now_ns - unanswered.since_ns > UNCONFIRMED_NS_MAX:
-                del self._unconfirmed[active]  # the target is not being read
-            elif reading.monotonic_ns > unanswered.since_ns and is_good(of_value(reading.quality)):
-                del self._unconfirmed[active]
-                if _is_same(reading.value, unanswered.pending.value):
-                    active.state = Outcome.VERIFIED.value
-                elif active.tries < TRIES_MAX:
-                    self.waiting[active] = unanswered.pending
-                    active.state = "waiting"
-
-    async def _write(self, active: ActiveRoute, pending: PendingValue) -> None:
-        route = active.route
-        active.loop_detector.sent(self._clock.monotonic_ns())
-        result = await self._commands.command_automatically(
-            self.device, route.target.tag, pending.value, issuer=f"bridge:{route.source_name}"
-        )
-        if result.is_passing or result.outcome is Outcome.EXPIRED:  # nothing was sent
-            active.loop_detector.clear_suspicion()
-            active.not_before_ns = self._clock.monotonic_ns() + RETRY_DELAY_NS
-            active.rejection_reason = result.reason
-            # otherwise the source has no value any more, or the bridge was removed
-            if active.state == "waiting":
-                self.waiting.setdefault(active, pending)
-            return
-        active.rejection_reason = ""
-        if result.cause is RefusalCause.OVERTAKEN:  # a newer command for the tag takes precedence
-            active.loop_detector.clear_suspicion()
-            active.replaced += 1
-            if active.state == "waiting" and active not in self.waiting:
-                active.state = "idle"
-            return
-        active.outcomes[result.outcome] += 1
-        was_fine = active.result is None or active.result.outcome in {Outcome.SENT, Outcome.VERIFIED}
-        is_fine = result.outcome in {Outcome.SENT, Outcome.VERIFIED}
-        active.result = result
-        if active.state == "waiting" and active not in self.waiting:
-            active.state = result.outcome.value
-            if result.outcome is Outcome.UNKNOWN:
-                self._unconfirmed[active] = _UnconfirmedWrite(pending, self._clock.monotonic_ns())
-                active.tries += 1
-        if was_fine and not is_fine:
-            facts = {"bridge": active.name, "outcome": result.outcome.value, "reason": result.reason}
-            _log.warning("bridge cannot write to its target", extra=facts)
-        elif is_fine and not was_fine:
-            _log.info("bridge can write to its target again", extra={"bridge": active.name})
-
-    def _drop_expired(self, now_ns: int) -> None:
-        late = [
-            active
-            for active, pending in self.waiting.items()
-            if active.route.within_ns is not None and now_ns - pending.since_ns > active.route.within_ns
-        ]
-        for active in late:
-            del self.waiting[active]
-            active.state = "expired"
-            active.outcomes[Outcome.EXPIRED] += 1
-
-
-def _is_same(actual: Value, written: Value) -> bool:
-    if isinstance(actual, int | float) and isinstance(written, int | float):
-        return abs(actual - written) <= ROUNDING_TOLERANCE * max(abs(actual), abs(written))
-    return actual == written
+    async def _write(self, active: ActiveRoute, now_ns: int) -> None:
+        del self.waiting[active]
+        active.drop_expired(now_ns)
+        if active.queue:
+            route = active.route
+            result = await self._commands.command_automatically(
+                self.device, route.target.tag, active.start_write(now_ns), issuer=route.issuer
+            )
+            active.finish_write(result, self._clock.monotonic_ns())
+            self._uncompared[active] = None
+        self.update(active)

@@ -2,13 +2,45 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Callable, Mapping, Sequence
+from typing import Final
 
 import msgspec
 
+from gateway.core.conversion import Conversion
 from gateway.core.point import INTERNAL_PREFIX, NUMBER_TYPES, Layout, Point, Value, ValueType
-from gateway.core.quality import BAD, GOOD, LEVEL_MASK, Quality, of_value
+from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, PointKind
+from gateway.core.quality import LEVEL_MASK, Quality, of_value
 from gateway.pipeline.flow.hub import Stream
+
+TARGET_STREAM: Final = "bridge targets"
+# Values of a `quality` tag; 1 is uncertain.
+GOOD_CODE: Final = 0
+BAD_CODE: Final = 2
+
+
+class TargetKind(enum.Enum):
+    """The effect of a write on a target, which decides how values are queued and repeated."""
+
+    SET_POINT = enum.auto()  # only the newest value counts
+    SWITCH = enum.auto()  # each edge counts
+    DOUBLE = enum.auto()  # a double command or a pair of coils: it has a state, but each write operates it
+    IMPULSE = enum.auto()  # a pulse or a step: no reading shows the written value
+
+    @property
+    def is_repeatable(self) -> bool:
+        """Whether writing a value twice has the same effect as writing it once."""
+        return self is TargetKind.SET_POINT or self is TargetKind.SWITCH
+
+
+class Restore(enum.Enum):
+    """The values of a bridge's `restore` key."""
+
+    NEVER = "never"
+    SET_POINTS = "set-points"
+    ON_RETURN = "on-return"
+    ALWAYS = "always"
 
 
 class Route(msgspec.Struct, frozen=True, kw_only=True):
@@ -16,32 +48,63 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
 
     source: Point
     target: Point
+    kind: TargetKind = TargetKind.SET_POINT
+    command_kind: PointKind = PointKind.MEASUREMENT  # the meaning of the values that the target accepts
+    conversion: Conversion | None = None
+    problem: str = ""  # why there is no right conversion; nothing is written then
     takes_uncertain: bool = False
     substitute: Value = None  # written in place of an unusable value; None writes nothing
-    shows_quality: bool = (
-        False  # write the quality instead: 0 good, 1 uncertain, 2 bad; for a bool, true if good
-    )
+    quality: Route | None = None  # the route to the `quality` tag
     within_ns: int | None = None  # maximum time for which a value may be queued
     has_feedback: bool = False  # the source may react to what is written
+    repeats: bool = False  # unchanged values are written too, for `heartbeat` or `on: scan`
+    has_true_events: bool = True  # false if the source also sends its state as an event when it connects
+    restore: Restore = Restore.SET_POINTS
 
     @property
     def needs_loop_detection(self) -> bool:
         """Whether loop detection applies: the route writes numbers, and feedback is not expected."""
-        return not (self.has_feedback or self.shows_quality) and self.target.type in NUMBER_TYPES
+        return not self.has_feedback and self.target.type in NUMBER_TYPES
+
+    @property
+    def is_restored_on_return(self) -> bool:
+        """Whether the value is written again if the target lacks it after an outage."""
+        if self.restore is Restore.SET_POINTS:
+            return self.kind is TargetKind.SET_POINT
+        return self.kind.is_repeatable and self.restore is not Restore.NEVER
 
     @property
     def source_name(self) -> str:
         """The display name of the source. For a calculated source it shows the input and the expression."""
         return self.source.name.removeprefix(INTERNAL_PREFIX)
 
-    def target_value(self, value: Value, quality: Quality) -> Value:
-        """Return the value to write to the target, or None to write nothing."""
-        level = of_value(quality) & LEVEL_MASK  # time quality is ignored: a bridge carries no timestamps
-        if self.shows_quality:
-            return level == GOOD if self.target.type is ValueType.BOOL else level >> 16
-        if value is None or level & BAD or (level != GOOD and not self.takes_uncertain):
-            return self.substitute
-        return float(value) if self.target.type is ValueType.FLOAT and isinstance(value, int) else value
+    @property
+    def issuer(self) -> str:
+        """The issuer of this route's commands."""
+        return f"bridge:{self.source_name}"
+
+    def convert(self, value: Value, quality: Quality) -> tuple[Value, int]:
+        """Return the value for the target, or None to write nothing, and the code of its quality."""
+        if self.problem:
+            return None, BAD_CODE
+        code = (of_value(quality) & LEVEL_MASK) >> 16  # a bridge carries no timestamps, so no time quality
+        if value is None or code >= BAD_CODE or (code != GOOD_CODE and not self.takes_uncertain):
+            return self.substitute, code
+        if self.conversion is not None:
+            # A double point without a state gets no substitute, which would switch during each movement.
+            value, _quality = self.conversion.to_wire(value, quality)
+            is_double = self.command_kind is PointKind.DOUBLE
+            if value is None or (is_double and value not in {DOUBLE_OFF, DOUBLE_ON}):
+                return None, BAD_CODE
+        return float(value) if self.target.type is ValueType.FLOAT and isinstance(value, int) else value, code
+
+    def is_at_rest(self, value: Value) -> bool:
+        """Return whether `value` is the 0 between two step commands, which is not written."""
+        return self.command_kind is PointKind.STEP and value == 0
+
+    def quality_value(self, code: int) -> Value:
+        """Return the value that shows a quality in this route's target. A bool is true for good."""
+        return code == GOOD_CODE if self.target.type is ValueType.BOOL else code
 
 
 class InverseMapping(msgspec.Struct, frozen=True):
@@ -65,3 +128,4 @@ class BridgePlan(msgspec.Struct):
     streams: tuple[Stream, ...] = ()  # one for each bridge to devices
     bridges: tuple[Bridge, ...] = ()
     inverses: dict[tuple[str, str], InverseMapping] = {}  # for servers' calculated points, by device and tag
+    targets: Stream | None = None  # the readings of all targets

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import msgspec
 
 from gateway.core.command import Outcome
-from gateway.pipeline.bridges.lane import ActiveRoute
+from gateway.pipeline.bridges.active_route import ActiveRoute
 
 
 class BridgeStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,3 +39,14 @@ def bridge_status(bridges: Iterable[tuple[str, list[ActiveRoute]]]) -> tuple[Bri
             )
         )
     return tuple(statuses)
+
+
+def bridge_warnings(bridges: Iterable[tuple[str, list[ActiveRoute]]]) -> tuple[str, ...]:
+    """Return one warning for each bridge with targets that lack their value."""
+    warnings = []
+    for name, active_routes in bridges:
+        if failed := [active for active in active_routes if active.warning]:
+            others = f" (and {len(failed) - 1} more)" if len(failed) > 1 else ""
+            first = failed[0]
+            warnings.append(f"{name}: {first.route.target.name}{others} is not up to date: {first.warning}")
+    return tuple(warnings)

@@ -15,6 +15,7 @@ import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.pipeline.flow.event_heartbeats import EventHeartbeats
 from gateway.pipeline.flow.report import PointReportState, Reporter, ReportPolicy, deadband_of, slice_batch
 
 _NEVER_NS: Final = 1 << 63
@@ -52,6 +53,16 @@ class BendReporter:
         self._is_throttled = False
         self.deadline_ns = _NEVER_NS
 
+    def repeat_events(self, heartbeats: EventHeartbeats) -> None:
+        """Send `heartbeats` for as long as the layout has had no scan."""
+        self._change_reporter.repeat_events(heartbeats)
+        self.deadline_ns = heartbeats.deadline_ns
+
+    @property
+    def _reports_changes(self) -> bool:
+        """Whether there are no lines to follow, because the link is throttled or nothing was scanned."""
+        return self._is_throttled or not self._lines
+
     def reports(self, policy: ReportPolicy, columns: tuple[int, ...] | None) -> bool:
         """Return whether this reporter uses the given policy and columns."""
         return self._policy == policy and self._change_reporter.reports(ReportPolicy(), columns)
@@ -76,7 +87,7 @@ class BendReporter:
         if self._is_throttled and not min_ns:
             self._latest = None  # restart the lines
         self._is_throttled = min_ns > 0
-        self.deadline_ns = self._change_reporter.deadline_ns if self._is_throttled else _NEVER_NS
+        self.deadline_ns = self._change_reporter.deadline_ns if self._reports_changes else _NEVER_NS
 
     def offer(self, batch: Batch, now_ns: int) -> Batch | None:
         """Process a batch and return the values to report: corners from the previous
@@ -84,7 +95,7 @@ class BendReporter:
         """
         if self._is_throttled or batch.kind is Kind.EVENT:
             out = self._change_reporter.offer(batch, now_ns)
-            if self._is_throttled:
+            if self._reports_changes:
                 self.deadline_ns = self._change_reporter.deadline_ns
             elif out is not None and batch.cause is Cause.INTEGRITY:  # it corrects the last scan: start anew
                 self._latest, self.deadline_ns = None, _NEVER_NS
@@ -103,7 +114,7 @@ class BendReporter:
 
     def due(self, now_ns: int) -> Batch | None:
         """Return the step changes that follow a corner, and the heartbeats that are due."""
-        if self._is_throttled:
+        if self._reports_changes:
             out = self._change_reporter.due(now_ns)
             self.deadline_ns = self._change_reporter.deadline_ns
             return out

@@ -16,6 +16,7 @@ from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow import unsynchronised
 from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.event_heartbeats import EventHeartbeats
 from gateway.pipeline.flow.expressions import BlockExpressions
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.late_events import LateCalculation, notify_watchers
@@ -218,6 +219,8 @@ class Hub:
 
         Sequence numbers continue, and unchanged reporters keep their state.
         """
+        image.adopt(self.image)
+        self.image = image
         previous = {
             (feed.name, feed.lane, layout): feed for layout, old in self._feeds.items() for feed in old
         }
@@ -229,6 +232,8 @@ class Hub:
                     reporter = before.reporter
                 else:
                     reporter = _new_reporter(layout, stream.policy, columns)
+                    if stream.policy.heartbeat_ns:
+                        self._add_event_heartbeats(reporter, layout, stream.policy.heartbeat_ns)
                 feeds.setdefault(layout, []).append(_ReportStream(stream, reporter, outboxes))
         self._feeds = {layout: tuple(layout_feeds) for layout, layout_feeds in feeds.items()}
         self._feeds_by_stream = {}
@@ -247,8 +252,16 @@ class Hub:
             for feed in layout_feeds:
                 if feed.reporter.deadline_ns != _NEVER_NS:
                     self._schedule(feed)
-        image.adopt(self.image)
-        self.image = image
+
+    def _add_event_heartbeats(
+        self, reporter: Reporter | BendReporter, layout: Layout, period_ns: int
+    ) -> None:
+        """Let a reporter repeat current values. Records and time windows are facts, which are sent once."""
+        if self.image.has(layout) and not layout.is_of_spans and layout not in self.supplied:
+            snapshot, now_ns = self.image.snapshot(layout), self._clock.monotonic_ns()
+            reporter.repeat_events(
+                EventHeartbeats(snapshot, reporter.columns, period_ns=period_ns, now_ns=now_ns)
+            )
 
     def set_expressions(self, blocks: Mapping[Layout, BlockExpressions]) -> None:
         """Set the tag expressions. Unchanged ones keep their state."""

@@ -7,7 +7,7 @@ import functools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import compress
 from operator import eq, itemgetter, ne
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
@@ -15,9 +15,7 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.errors import LocalProtocolError
 from gateway.core.point import DevicePoints, Layout, SharedPoints, Value
 from gateway.core.quality import Quality
-
-_NEVER_NS: Final = 1 << 63
-_TOGETHER_SHARE: Final = 20  # heartbeats due within 1/20 of their period go out together
+from gateway.pipeline.flow.event_heartbeats import NEVER_NS, TOGETHER_SHARE, EventHeartbeats
 
 
 class ReportOn(enum.Enum):
@@ -29,7 +27,7 @@ class ReportOn(enum.Enum):
 
 
 class ReportPolicy(msgspec.Struct, frozen=True):
-    """When scanned values are reported. It never applies to events. Durations are in ns; 0 disables them."""
+    """When values are reported. It never holds back an event. Durations are in ns; 0 disables them."""
 
     on: ReportOn = ReportOn.CHANGE
     min_ns: int = 0  # minimum interval between reports of a point; a change is deferred until it ends
@@ -57,6 +55,7 @@ class Reporter:
         "_columns",
         "_deadbands",
         "_deferred",
+        "_event_heartbeats",
         "_index_of",
         "_last",
         "_last_quality",
@@ -91,7 +90,13 @@ class Reporter:
         self._last_quality: Quality | list[Quality] = 0
         self._sent_ns: list[int] = []
         self._deferred: list[int] = []  # indexes of changes that are deferred by `min_ns`
-        self.deadline_ns = _NEVER_NS
+        self._event_heartbeats: EventHeartbeats | None = None
+        self.deadline_ns = NEVER_NS
+
+    def repeat_events(self, heartbeats: EventHeartbeats) -> None:
+        """Send `heartbeats` for as long as the layout has had no scan."""
+        self._event_heartbeats = heartbeats
+        self.deadline_ns = heartbeats.deadline_ns
 
     def reports(self, policy: ReportPolicy, columns: tuple[int, ...] | None) -> bool:
         """Return whether this reporter uses the given policy and columns."""
@@ -110,7 +115,7 @@ class Reporter:
     def offer(self, batch: Batch, now_ns: int) -> Batch | None:
         """Return the part of `batch` to report now as a new batch, or None if there is nothing to report."""
         if batch.kind is Kind.EVENT:
-            return self._events(batch)
+            return self._events(batch, now_ns)
         latest = self._latest
         if batch.columns is not None:
             raise LocalProtocolError("a scan must cover its whole layout; report individual points as events")
@@ -148,6 +153,10 @@ class Reporter:
     def due(self, now_ns: int) -> Batch | None:
         """Return the deferred changes and heartbeats that are due, with their last read values and times."""
         batch = self._latest
+        if batch is None and self._event_heartbeats is not None:
+            repeated = self._event_heartbeats.due(now_ns)
+            self.deadline_ns = self._event_heartbeats.deadline_ns
+            return repeated
         if batch is None or now_ns < self.deadline_ns:
             return None
         ready: list[int] = []
@@ -233,7 +242,7 @@ class Reporter:
         heartbeat_ns = self._policy.heartbeat_ns
         if not heartbeat_ns or min(self._sent_ns) + heartbeat_ns > now_ns:
             return ready
-        limit = now_ns - heartbeat_ns + heartbeat_ns // _TOGETHER_SHARE
+        limit = now_ns - heartbeat_ns + heartbeat_ns // TOGETHER_SHARE
         alive = {index for index, sent_ns in enumerate(self._sent_ns) if sent_ns <= limit}
         return sorted(alive.union(ready))
 
@@ -247,6 +256,8 @@ class Reporter:
         if self._min_ns or self._policy.heartbeat_ns:
             self._sent_ns = [now_ns] * len(self._last)
             self._set_deadline()
+        elif self._event_heartbeats is not None:
+            self._event_heartbeats, self.deadline_ns = None, NEVER_NS
         return slice_batch(batch, columns=self._columns, rows=None)
 
     def _mutable_last(self) -> list[Value]:
@@ -282,7 +293,7 @@ class Reporter:
         return slice_batch(batch, columns=columns, rows=indexes)
 
     def _set_deadline(self) -> None:
-        deadline_ns = _NEVER_NS
+        deadline_ns = NEVER_NS
         if self._policy.heartbeat_ns:
             deadline_ns = min(self._sent_ns) + self._policy.heartbeat_ns
         if self._deferred:
@@ -317,7 +328,7 @@ class Reporter:
             read_ns=batch.read_ns,
         )
 
-    def _events(self, batch: Batch) -> Batch | None:
+    def _events(self, batch: Batch, now_ns: int) -> Batch | None:
         """Return the events for this reporter's columns unfiltered, including repeated points."""
         columns = batch.columns if batch.columns is not None else tuple(range(len(batch.values)))
         if self._columns is None:
@@ -327,9 +338,15 @@ class Reporter:
             if not rows:
                 return None
             columns = tuple([columns[row] for row in rows])
-        if self._latest is not None and batch.cause is not Cause.HISTORY:
-            self._merge_events(batch, columns, rows, self._latest)
-        return slice_batch(batch, columns=columns, rows=rows)
+        events = slice_batch(batch, columns=columns, rows=rows)
+        events.is_retained = batch.is_retained
+        if self._latest is not None:
+            if batch.cause is not Cause.HISTORY:
+                self._merge_events(batch, columns, rows, self._latest)
+        elif self._event_heartbeats is not None and batch.cause is not Cause.HISTORY:
+            self._event_heartbeats.record(events, now_ns)
+            self.deadline_ns = self._event_heartbeats.deadline_ns
+        return events
 
     def _merge_events(
         self, events: Batch, columns: tuple[int, ...], rows: list[int] | None, latest: Batch

@@ -7,14 +7,27 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from gateway.config.bridge_types import is_operated, kind_problem, state_conversion
 from gateway.config.bridges import DeviceBridge
 from gateway.config.calculated import CalculatedTag
 from gateway.config.site import BridgedPoint, BridgeRule, DeviceSpec, ExposedPoint, Site
+from gateway.config.tag import Tag
+from gateway.core.driver import CompiledLink
 from gateway.core.errors import Problem
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout
-from gateway.pipeline.bridges.route import Bridge, BridgePlan, InverseMapping, Route
+from gateway.core.point_kind import PointKind
+from gateway.pipeline.bridges.route import (
+    TARGET_STREAM,
+    Bridge,
+    BridgePlan,
+    InverseMapping,
+    Restore,
+    Route,
+    TargetKind,
+)
 from gateway.pipeline.flow.hub import Stream
+from gateway.pipeline.flow.report import ReportPolicy
 from gateway.pipeline.flow.virtual_plan import VirtualPlan
 from gateway.pipeline.plan.flow_graph import shortest_path
 from gateway.pipeline.plan.subscriptions import to_report_policy
@@ -25,7 +38,7 @@ CYCLE_SHOWN_MAX: Final = 12  # maximum number of points listed for a cycle
 
 
 def compile_bridges(
-    site: Site, layouts: Iterable[Layout], virtual: VirtualPlan
+    site: Site, layouts: Iterable[Layout], virtual: VirtualPlan, links: Mapping[str, CompiledLink]
 ) -> tuple[BridgePlan, list[Problem]]:
     """Return the bridge plan and the configuration problems found."""
     problems: list[Problem] = []
@@ -40,14 +53,16 @@ def compile_bridges(
             # otherwise the device reports its own error
             if (location := layout_index.find_point(point.source.name)) is not None:
                 layout, column = location
-                routes.setdefault(layout, {}).setdefault(column, []).extend(routes_of(rule, point))
+                routes.setdefault(layout, {}).setdefault(column, []).append(
+                    route_of(site, links, rule, point)
+                )
         columns = {layout: tuple(sorted(by_column)) for layout, by_column in routes.items()}
         name = bridge_name(rule)
         streams.append(
             Stream(name=name, policy=to_report_policy(_model(rule).report), lane=None, columns=columns)
         )
         bridges.append(Bridge(name, routes))
-    return BridgePlan(tuple(streams), tuple(bridges), inverses), problems
+    return BridgePlan(tuple(streams), tuple(bridges), inverses, _target_stream(site, layout_index)), problems
 
 
 def bridge_name(rule: BridgeRule) -> str:
@@ -61,19 +76,70 @@ def _model(rule: BridgeRule) -> DeviceBridge:
     return rule.model
 
 
-def routes_of(rule: BridgeRule, point: BridgedPoint) -> Iterable[Route]:
-    """Yield the routes of one bridged point: its value and, if configured, its quality."""
-    model = _model(rule)
-    yield Route(
+def route_of(site: Site, links: Mapping[str, CompiledLink], rule: BridgeRule, point: BridgedPoint) -> Route:
+    """Return the route of one bridged point."""
+    model, source, target = _model(rule), _tag(site, point.source.name), _tag(site, point.target.name)
+    origin = source.source if isinstance(source, CalculatedTag) else point.source.name
+    traits = _tag(site, origin).traits(), target.traits()
+    link = links.get(site.devices[origin.partition("/")[0]].link)
+    repeats = model.report.heartbeat_ns > 0 or model.report.on == "scan"
+    quality = None
+    if point.quality is not None:
+        kind = _target_kind(_tag(site, point.quality.name))
+        quality = Route(
+            source=point.source,
+            target=point.quality,
+            kind=TargetKind.SET_POINT if kind.is_repeatable else kind,  # even a bool switches nothing
+            repeats=repeats and kind.is_repeatable,
+            restore=Restore(model.restore),
+        )
+    kind = _target_kind(target)
+    if kind is TargetKind.SET_POINT and traits[0].kind in {PointKind.SWITCH, PointKind.DOUBLE}:
+        kind = TargetKind.SWITCH  # a register that carries a switching signal
+    is_call = kind.is_repeatable and not traits[1].is_repeatable  # such as a method: it keeps no value
+    return Route(
         source=point.source,
         target=point.target,
+        kind=kind,
+        command_kind=traits[1].command_kind,
+        conversion=state_conversion(*traits) if model.expr is None else None,
+        problem=kind_problem(*traits) if model.expr is None else "",
         takes_uncertain=model.accept == "uncertain",
         substitute=model.substitute,
+        quality=quality,
         within_ns=model.within_ns,
         has_feedback=model.feedback,
+        repeats=repeats and kind.is_repeatable,
+        # see `CurrentValueLink`
+        has_true_events=link is not None and not getattr(link, "reports_current_values", False),
+        restore=Restore.NEVER if is_call else Restore(model.restore),
     )
-    if point.quality is not None:
-        yield Route(source=point.source, target=point.quality, shows_quality=True, within_ns=model.within_ns)
+
+
+def _tag(site: Site, name: str) -> Tag:
+    device, _, tag = name.partition("/")
+    return site.devices[device].tags[tag].model
+
+
+def _target_kind(tag: Tag) -> TargetKind:
+    """Return the effect of a write on the device, which the tag's expressions do not change."""
+    traits = tag.device_traits()
+    if is_operated(traits):
+        is_impulse = traits.can_pulse or traits.command_kind is PointKind.STEP
+        return TargetKind.IMPULSE if is_impulse else TargetKind.DOUBLE
+    is_switch = PointKind.SWITCH in {traits.command_kind, tag.traits().command_kind}
+    return TargetKind.SWITCH if is_switch else TargetKind.SET_POINT
+
+
+def _target_stream(site: Site, layout_index: LayoutIndex) -> Stream | None:
+    """Return the stream of the changes of all targets, or None if there are none."""
+    columns: dict[Layout, list[int]] = {}
+    for point in (point for rule in site.bridge for point in rule.points):
+        for target in (point.target, point.quality):
+            if target is not None and (location := layout_index.find_point(target.name)) is not None:
+                columns.setdefault(location[0], []).append(location[1])
+    ordered = {layout: tuple(sorted(indexes)) for layout, indexes in columns.items()}
+    return Stream(name=TARGET_STREAM, policy=ReportPolicy(), lane=None, columns=ordered) if ordered else None
 
 
 # Output of `gateway plan`

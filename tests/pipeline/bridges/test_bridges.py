@@ -17,9 +17,9 @@ from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.snapshot import Reading
 from gateway.pipeline.bridges.bridges import Bridges
-from gateway.pipeline.bridges.lane import TRIES_MAX
+from gateway.pipeline.bridges.comparison import TRIES_MAX
 from gateway.pipeline.bridges.loop_detector import SUSPECT_AFTER
-from gateway.pipeline.bridges.route import Bridge, Route
+from gateway.pipeline.bridges.route import Bridge, Restore, Route
 from tests.aio.memory import LoopClock
 from tests.declared_limits import reaches
 from tests.virtual_time import run
@@ -35,10 +35,9 @@ class Commands:
         self.offline: set[str] = set()
         self.duration_s: dict[str, float] = {}
         self.results: list[CommandResult] = []
-        self.offline_checks = 0
+        self.written_ns = -1
 
     def offline_reason(self, device: str) -> str:
-        self.offline_checks += 1
         return "no answer" if device in self.offline else ""
 
     async def command_automatically(
@@ -47,6 +46,7 @@ class Commands:
         assert issuer.startswith("bridge:")
         await asyncio.sleep(self.duration_s.get(device, 0.01))
         self.written.append((f"{device}/{tag}", value))
+        self.written_ns = LoopClock().monotonic_ns()
         return self.results.pop(0) if self.results else CommandResult(id="", outcome=Outcome.SENT)
 
 
@@ -67,7 +67,13 @@ class Rig:
         self.tasks: list[asyncio.Task[None]] = []
         self.readings: dict[str, Reading] = {}
         self.clock = LoopClock()
-        self.bridges = Bridges(commands=self.commands, read=self.read, clock=self.clock, launch=self.launch)
+        self.bridges = Bridges(
+            commands=self.commands,
+            read=self.read,
+            device_has=self.device_has,
+            clock=self.clock,
+            launch=self.launch,
+        )
         self.bridges.open()
         self.layout = Layout(device="a", scan="s", points=[SOURCE, OTHER])
         self.use(*routes)
@@ -90,6 +96,17 @@ class Rig:
 
     def read(self, device: str, tag: str) -> Reading | None:
         return self.readings.get(f"{device}/{tag}")
+
+    def device_has(self, device: str, tag: str, value: Value) -> bool | None:
+        reading = self.read(device, tag)
+        if reading is None or reading.quality or reading.monotonic_ns <= self.commands.written_ns:
+            return None
+        return reading.value == value
+
+    async def tick(self) -> None:
+        while True:
+            await asyncio.sleep(1)
+            self.bridges.each_second()
 
     def scan(self, name: str, value: Value, quality: int = 0) -> None:
         """Simulate a scan that reads the target."""
@@ -115,8 +132,9 @@ def route_to(name: str, kind: ValueType = ValueType.INT, source: Point = SOURCE,
 def run_script(script: Callable[[Rig], Awaitable[None]], *routes: Route) -> Rig:
     async def main() -> Rig:
         rig = Rig(*routes)
+        ticker = asyncio.create_task(rig.tick())
         await script(rig)
-        for task in rig.tasks:
+        for task in (ticker, *rig.tasks):
             task.cancel()
         return rig
 
@@ -170,7 +188,13 @@ def test_nothing_is_written_before_the_bridges_are_opened() -> None:
     """At start-up, operators' substitute values are reported before any task may run."""
 
     async def script(rig: Rig) -> None:
-        early = Bridges(commands=rig.commands, read=rig.read, clock=rig.clock, launch=rig.launch)
+        early = Bridges(
+            commands=rig.commands,
+            read=rig.read,
+            device_has=rig.device_has,
+            clock=rig.clock,
+            launch=rig.launch,
+        )
         early.set([Bridge("b", {rig.layout: {0: [route_to("b/t"), route_to("c/t")]}})])
         early.offer(Batch(layout=rig.layout, values=(5,), columns=(0,), received_ns=0), "b")
         await asyncio.sleep(1)
@@ -251,17 +275,18 @@ def test_queued_value_expires() -> None:
         (route_to("b/t", substitute=-1), None, q.BAD, -1),
         (route_to("b/t", substitute=-1), 5, q.UNCERTAIN, -1),
         (route_to("b/t", ValueType.FLOAT), 5, 0, 5.0),
-        (route_to("b/t", shows_quality=True), 5, 0, 0),
-        (route_to("b/t", shows_quality=True), 5, q.UNCERTAIN | q.STALE, 1),
-        (route_to("b/t", shows_quality=True), None, q.BAD | q.COMM_LOST, 2),
-        (route_to("b/t", ValueType.BOOL, shows_quality=True), 5, 0, True),
-        (route_to("b/t", ValueType.BOOL, shows_quality=True), 5, q.UNCERTAIN, False),
     ],
 )
 def test_value_to_write_depends_on_quality(route: Route, value: Value, quality: int, written: Value) -> None:
-    result = route.target_value(value, quality)
+    result = route.convert(value, quality)[0]
     assert result == written
     assert type(result) is type(written)
+
+
+@pytest.mark.parametrize(("quality", "code"), [(0, 0), (q.UNCERTAIN | q.STALE, 1), (q.BAD | q.COMM_LOST, 2)])
+def test_codes_of_the_quality_tag(quality: int, code: int) -> None:
+    assert route_to("b/t").convert(5, quality)[1] == code
+    assert route_to("b/ok", ValueType.BOOL).quality_value(code) is (code == 0)
 
 
 def test_the_quality_is_written_when_it_changes_and_again_with_a_heartbeat() -> None:
@@ -269,9 +294,11 @@ def test_the_quality_is_written_when_it_changes_and_again_with_a_heartbeat() -> 
         for value, quality in ((1, 0), (2, 0), (2, q.UNCERTAIN), (3, q.UNCERTAIN), (3, q.UNCERTAIN)):
             rig.report(value, quality)
             await asyncio.sleep(1)
-        assert rig.commands.written == [("b/ok", 0), ("b/ok", 1), ("b/ok", 1)], "the last one is a heartbeat"
+        assert [value for tag, value in rig.commands.written if tag == "b/ok"] == [0, 1, 1], (
+            "the last one is a heartbeat"
+        )
 
-    run_script(script, route_to("b/ok", shows_quality=True))
+    run_script(script, route_to("b/t", quality=route_to("b/ok", repeats=True)))
 
 
 def test_only_commands_that_were_never_sent_are_retried(caplog: pytest.LogCaptureFixture) -> None:
@@ -361,7 +388,7 @@ def test_target_that_disconnects_during_a_command_is_read_back_on_return() -> No
     run_script(script, route_to("b/t"))
 
 
-@reaches("gateway.pipeline.bridges.lane.TRIES_MAX")
+@reaches("gateway.pipeline.bridges.comparison.TRIES_MAX")
 def test_retries_stop_at_the_limit_if_the_target_never_responds() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.results = [RESULTS["unknown"]] * 100
@@ -453,7 +480,6 @@ def test_feedback_loop_stops_its_bridge(
     "route",
     [
         route_to("b/t", has_feedback=True),
-        route_to("b/t", shows_quality=True),
         route_to("b/t", ValueType.BOOL),
     ],
 )
@@ -464,20 +490,17 @@ def test_control_loop_is_never_delayed(route: Route) -> None:
 
     async def script(rig: Rig) -> None:
         for step in range(1000):
-            rig.report(step % 2, q.UNCERTAIN * (step % 2) if route.shows_quality else q.GOOD)
+            rig.report(step % 2)
             await asyncio.sleep(0.1)
             assert len(rig.commands.written) == step + 1
 
     run_script(script, route)
 
 
-def test_device_is_not_polled_while_no_value_is_queued() -> None:
+def test_no_task_runs_while_no_value_is_queued() -> None:
     async def script(rig: Rig) -> None:
         rig.report(1)
         await asyncio.sleep(1)
-        checks = rig.commands.offline_checks
-        await asyncio.sleep(3600)
-        assert rig.commands.offline_checks == checks
         assert all(task.done() for task in rig.tasks)
 
     run_script(script, route_to("b/t"))
@@ -520,7 +543,7 @@ def test_target_always_ends_with_the_newest_value_and_gets_no_duplicates(
         assert active.state not in {"waiting", "held"}
         assert all(task.done() for task in rig.tasks)
 
-    run_script(script, route_to("b/t"))
+    run_script(script, route_to("b/t", restore=Restore.NEVER))
 
 
 def test_historical_values_are_not_written() -> None:

@@ -80,8 +80,5 @@ def test_sparkplug_includes_the_flag() -> None:
 def test_bridge_ignores_the_flag_because_it_writes_no_timestamp() -> None:
     target = Point(device="e", tag="x", type=ValueType.INT)
     route = Route(source=LAYOUT.points[0], target=target)
-    assert route.target_value(1, UNSYNCHRONISED) == 1
-    assert route.target_value(1, UNSYNCHRONISED | q.BLOCKED) is None
-    assert (
-        Route(source=LAYOUT.points[0], target=target, shows_quality=True).target_value(1, UNSYNCHRONISED) == 0
-    )
+    assert route.convert(1, UNSYNCHRONISED) == (1, 0)
+    assert route.convert(1, UNSYNCHRONISED | q.BLOCKED) == (None, 1)

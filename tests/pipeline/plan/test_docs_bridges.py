@@ -106,7 +106,7 @@ def on_dnp3(quality: int) -> str:
 
 
 def to_a_device(quality: int) -> str:
-    written = Route(source=POINT, target=TARGET).target_value(None if quality & q.BAD else 7, quality)
+    written, _code = Route(source=POINT, target=TARGET).convert(None if quality & q.BAD else 7, quality)
     return "yes" if written == 7 else "no"
 
 
