@@ -3,7 +3,7 @@ MQTT.
 
 `POST /v1/commands/DEVICE/TAG` sends a command and waits for its result. `GET /v1/commands?id=ID` returns the
 result again. Each program has a token: `Authorization: Bearer TOKEN`. Cross-origin browser requests are
-rejected.
+rejected. `POST /v1/commands` sends a command with several values.
 """
 
 from __future__ import annotations
@@ -79,6 +79,7 @@ class CommandResource:
             route(method="GET", path="/commands", handle=self._show, summary="Get the result of a command."),
             route(method="GET", path="/commands/", handle=self._show, summary="Get the result of a command."),
             route(method="POST", path="/commands/{target*}", handle=self._execute, summary="Write a tag."),
+            route(method="POST", path="/commands", handle=self._execute, summary="Write several tags."),
             Fallback(PATH, self._fallback_error),
         )
 
@@ -86,7 +87,7 @@ class CommandResource:
         if request.listener is Listener.SOCKET:
             return not_served(request)
         usage = f"POST {PATH}/DEVICE/TAG writes a tag, GET {PATH}?id=ID returns a command's result"
-        method = "POST" if request.path.removeprefix(PATH).removeprefix("/") else "GET"
+        method = "POST" if request.path.removeprefix(PATH).removeprefix("/") else "GET, POST"
         return self._rejection(request) or not_allowed(f"found {request.method}: {usage}", method)
 
     def _rejection(self, request: Request) -> ApiError | None:
@@ -110,9 +111,7 @@ class CommandResource:
         return Response(200, build_reply(result, now_ns=self._source.wall_ns()))
 
     def _execute(self, request: Request) -> asyncio.Future[Response]:
-        target = request.variables["target"]
-        if not target:
-            raise self._fallback_error(request)
+        target = request.variables.get("target", "")
         if rejection := self._rejection(request) or _check_content_type(request.headers):
             raise rejection
         future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()

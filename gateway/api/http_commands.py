@@ -9,9 +9,12 @@ from typing import Final
 from gateway.aio.eager import start_eagerly
 from gateway.core.clock import Clock
 from gateway.core.command import AgeProof, Arrival, CommandResult, Outcome, Policy
+from gateway.core.point import Point
+from gateway.core.point_kind import PointKind
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.command import RejectedCommand
+from gateway.pipeline.translate.command_group import ParsedMessage
 
 # time to wait for a command's result; after it, the response reports the progress so far
 RESULT_TIMEOUT_S: Final = 30.0
@@ -49,6 +52,10 @@ class HttpCommands:
         self._forbidden = 0  # unauthorised attempts since `_forbidden_since_ns`
         self.wall_ns: Final = clock.wall_ns
 
+    def kind_of(self, point: Point) -> PointKind:
+        """Return the meaning of a point's commands."""
+        return self._commands.kind_of(point)
+
     def has_callers(self) -> bool:
         """Return whether the configuration allows any program to send commands."""
         return bool(self._commands.callers)
@@ -75,7 +82,7 @@ class HttpCommands:
 
         async def audit() -> None:
             rejection = RejectedCommand(
-                reason=f"no valid token, from {peer}", target=target[:TARGET_CHARACTERS_MAX]
+                reason=f"no valid token, from {peer}", target=target[:TARGET_CHARACTERS_MAX], is_stray=True
             )
             try:
                 await self._commands.refuse(rejection, issuer="http")
@@ -93,7 +100,7 @@ class HttpCommands:
 
     def submit(
         self,
-        command: ParsedCommand | RejectedCommand,
+        command: ParsedMessage,
         issuer: str,
         *,
         done: Callable[[int | None, CommandResult], None],
@@ -110,9 +117,7 @@ class HttpCommands:
         self._waiting += 1
         self._launch("command", start_eagerly(self._execute(command, issuer, response)))
 
-    async def _execute(
-        self, command: ParsedCommand | RejectedCommand, issuer: str, response: _PendingResponse
-    ) -> None:
+    async def _execute(self, command: ParsedMessage, issuer: str, response: _PendingResponse) -> None:
         try:
             result = await self._commands.execute(
                 command,

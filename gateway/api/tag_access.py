@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from gateway.aio.threads import Worker
@@ -14,25 +14,30 @@ from gateway.api.query import audit_name, parameters, printable
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.api.tag_lookup import complete_name, select_tags, unknown_tag_message
-from gateway.core.command import CommandResult
+from gateway.core.command import CommandResult, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.core.point_kind import PointKind
 from gateway.core.role import Role
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.translate.command import (
-    ID_CHARACTERS_MAX,
     PAYLOAD_BYTES_MAX,
     ParsedCommand,
     RejectedCommand,
 )
-from gateway.pipeline.translate.command_value import InvalidPayloadError, quote_input, value_from_text
+from gateway.pipeline.translate.command_fields import ID_CHARACTERS_MAX, requested_action
+from gateway.pipeline.translate.command_value import (
+    InvalidPayloadError,
+    parse_json,
+    quote_input,
+    value_from_text,
+)
 from gateway.pipeline.views.source import to_json_value
 from gateway.pipeline.views.tag_access import TagValues, WriteResult
 
 # Limit (Command line): Names and patterns in one `gateway read`.
 # Beyond: The command is rejected. A pattern may match any number of tags.
 PATTERNS_MAX: Final = 100
-_SWITCH_WORDS: Final = {"on": True, "true": True, "off": False, "false": False}
 
 
 class TagAccess:
@@ -104,7 +109,7 @@ class TagAccess:
 
     async def _write(self, request: Request) -> Response:
         with bad_request():
-            values = parameters(request.query, ["tag", "value", "id", "by"], repeated=())
+            values = parameters(request.query, ["tag", "value", "id", "by", "op", "duration"], repeated=())
             fields = {key: texts[0] for key, texts in values.items()}
             claimed = printable("by", fields.get("by", ""), NAME_CHARACTERS_MAX)
             identity = printable("id", fields.get("id", ""), ID_CHARACTERS_MAX) or None
@@ -117,7 +122,7 @@ class TagAccess:
                 raise ApiError(400, f"found {quote_input(fields['tag'])}, expected one tag: DEVICE/TAG")
             layouts = self._layouts()
             raise ApiError(404, await self._worker.run(lambda: unknown_tag_message(fields["tag"], layouts)))
-        command = _parse_command(point, fields["value"], identity)
+        command = _parse_command(point, self._commands.kind_of(point), fields, identity)
         future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
 
         def done(code: int | None, result: CommandResult) -> None:
@@ -137,11 +142,17 @@ class TagAccess:
         return await future
 
 
-def _parse_command(point: Point, text: str, identity: str | None) -> ParsedCommand | RejectedCommand:
+def _parse_command(
+    point: Point, kind: PointKind, fields: Mapping[str, str], identity: str | None
+) -> ParsedCommand | RejectedCommand:
     try:
-        value = parse_typed_value(point, text)
+        value = parse_typed_value(point, fields["value"], kind)
+        duration = {"duration": parse_json(fields["duration"].encode())} if "duration" in fields else {}
+        action = requested_action({**fields, **duration})
     except InvalidPayloadError as error:
-        return RejectedCommand(reason=f"{point.name}: {error}", target=point.name, id=identity)
+        return RejectedCommand(
+            reason=f"{point.name}: {error}", target=point.name, id=identity, cause=RefusalCause.VALUE
+        )
     return ParsedCommand(
         device=point.device,
         tag=point.tag,
@@ -150,13 +161,14 @@ def _parse_command(point: Point, text: str, identity: str | None) -> ParsedComma
         issued_ns=None,
         ttl_ns=None,
         reply_topic=None,
+        action=action,
     )
 
 
-def parse_typed_value(point: Point, text: str) -> Value:
+def parse_typed_value(point: Point, text: str, kind: PointKind | None = None) -> Value:
     """Convert a command-line argument to a value of the point. Raises `InvalidPayloadError`.
 
-    It accepts the text of a `raw` command, `on` and `off`, an empty string, and bytes as hexadecimal digits.
+    It accepts the text of a `raw` command, an empty string, and bytes as hexadecimal digits.
     """
     if len(payload := text.encode()) > PAYLOAD_BYTES_MAX:
         raise InvalidPayloadError(f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")
@@ -167,11 +179,7 @@ def parse_typed_value(point: Point, text: str) -> Value:
             return bytes.fromhex(text)
         except ValueError:
             raise InvalidPayloadError(f"found {quote_input(text)}, expected hexadecimal digits") from None
-    # a label such as "On" may stand for false
-    is_label = any(label.lower() == text.lower() for _, label in point.labels)
-    if point.type is ValueType.BOOL and not is_label and text.lower() in _SWITCH_WORDS:
-        return _SWITCH_WORDS[text.lower()]
-    value = value_from_text(point, payload)
+    value = value_from_text(point, payload, kind)
     for raw, label in point.labels:
         if label == text and raw != value:
             # a number with a zero fraction is not mistaken for the label

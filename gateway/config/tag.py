@@ -104,14 +104,18 @@ class Write(Model):
         "2s",
         validate_default=True,
         alias="within",
-        description="Maximum time until the read-back must return the written value.",
+        description="Maximum time until the device shows a written value. The tag is read until then.",
     )
-    queue: Literal["every", "latest"] = Field(
-        "every",
+    queue: Literal["every", "latest"] | None = Field(
+        None,
         description="What happens to commands while another command for the tag is in progress. every: they "
-        "are sent in order; latest: only the newest is sent and the others are rejected. Switching commands "
-        "(a bool, a double point, a step, anything with select-before-operate) are never queued: they are "
-        "rejected as busy.",
+        "are sent in order; latest: only the newest is sent and the others are rejected. Default: every, but "
+        "a bool is rejected as busy. Double points, steps, pulses and anything with select-before-operate "
+        "are always rejected as busy.",
+    )
+    enum: Literal["open", "strict"] = Field(
+        "open",
+        description="strict: only the values in the tag's `enum` are accepted; open: other numbers too.",
     )
     role: Literal["viewer", "operator", "engineer", "administrator"] = Field(
         "operator",
@@ -125,8 +129,6 @@ class Write(Model):
             yield Problem(
                 ("min",), f"min {exact(self.min)} above max {exact(self.max)}", "min at or below max"
             )
-        if self.verify == "none" and "within_ns" in self.model_fields_set:
-            yield Problem(("within",), "within without verify", "verify: readback, or no within")
 
 
 class Convert(Model):
@@ -281,10 +283,19 @@ class Tag(Model):
 
     @property
     def is_switch(self) -> bool:
-        """Whether commands to this tag are switching commands, which are never queued
-        behind another command.
-        """
+        """Whether commands to this tag are switching commands, which are not queued by default."""
         return ValueType.BOOL in {self.value_type(), self.point_type()}
+
+    @property
+    def selects(self) -> bool:
+        """Whether the driver selects the point before it operates it."""
+        return False
+
+    @property
+    def is_plain_bool(self) -> bool:
+        """Whether the tag is a bool whose commands only set a state, so that `write.queue` applies."""
+        is_bool = ValueType.BOOL in {self.value_type(), self.point_type()}
+        return is_bool and self.traits().is_repeatable and not self.selects
 
     @property
     def is_calculated(self) -> bool:
@@ -337,6 +348,8 @@ class Tag(Model):
                 Problem(("write", *problem.path), problem.found, problem.expected)
                 for problem in self.write.problems()
             )
+            if self.write.enum == "strict" and not self.labels:
+                yield Problem(("write", "enum"), "enum: strict without names of values", "enum on the tag")
             for key in ("min", "max"):
                 if getattr(self.write, key) is not None and not (is_number or self.is_number_array()):
                     yield Problem(

@@ -62,6 +62,11 @@ class Action(msgspec.Struct, frozen=True):
     pulse_ns: int | None = None  # duration of a pulse; None: as configured for the target
     is_long_pulse: bool = False  # the sender asked for the longer of the target's configured durations
 
+    def __str__(self) -> str:
+        if self.pulse_ns is not None:
+            return f"pulse of {self.pulse_ns / 1e9:g} s"
+        return "long pulse" if self.is_long_pulse else self.operation.value
+
 
 SET: Final = Action()
 
@@ -88,6 +93,7 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
     deadline_monotonic_ns: int  # by the monotonic clock; the command is not sent after it
     selection: str = ""  # id of the selection that this command uses; "" without one
     action: Action = SET  # a driver gets only operations that the tag's `traits` declare
+    group: str = ""  # id of the command with several values that this one is part of
 
     @property
     def target(self) -> str:
@@ -158,3 +164,4 @@ class Arrival(msgspec.Struct, frozen=True, kw_only=True):
     redelivered: bool = False  # MQTT DUP: it may have been delivered before
     expiry_ns: int | None = None  # remaining message expiry interval, MQTT 5.0 §3.3.2.3.3
     has_own_id: bool = True  # False if the gateway generated the id, so a redelivery cannot be detected
+    has_response: bool = True  # False if the sender does not learn the outcome, and so cannot retry

@@ -46,7 +46,10 @@ _LIVE_POLICY: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY)
 class Setting(msgspec.Struct, frozen=True, kw_only=True):
     """The value to write to a tag. With an id, a repeated request is not executed twice."""
 
-    value: Any
+    value: Any  # for a step position, "raise" or "lower"
+    pulse: bool = False  # the output takes the value only for a time
+    # duration of the pulse; default: as configured
+    duration_s: float | None = None
     id: str | None = None
     # the command expires after this time
     within_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] | None = None
@@ -140,7 +143,11 @@ class ManualCommands:
         setting = request.json(Setting)
         self._check_unchanged(device, tag, setting.was)
         payload = {"v": setting.value} if setting.id is None else {"v": setting.value, "id": setting.id}
-        command = parse_command(point, msgspec.json.encode(payload))
+        if setting.pulse:
+            payload["op"] = "pulse"
+        if setting.duration_s is not None:
+            payload["duration"] = setting.duration_s
+        command = parse_command(point, msgspec.json.encode(payload), kind=self._commands.kind_of(point))
         if setting.within_s is not None and isinstance(command, ParsedCommand):
             ttl_ns, now_ns = round(setting.within_s * 1e9), self._clock.wall_ns()
             command = msgspec.structs.replace(command, ttl_ns=ttl_ns, issued_ns=now_ns)
@@ -182,7 +189,11 @@ class ManualCommands:
         point = self._image().point(device, tag)
         if point is None:
             raise ApiError(404, f"unknown tag {device}/{tag}")
-        parsed = parse_command(point, b'{"v":%b}' % request.fields(PreviewQuery).value.encode())
+        parsed = parse_command(
+            point,
+            b'{"v":%b}' % request.fields(PreviewQuery).value.encode(),
+            kind=self._commands.kind_of(point),
+        )
         written = (
             None
             if isinstance(parsed, RejectedCommand)

@@ -31,6 +31,7 @@ class TagChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tag: str
     did: str  # the action: wrote, substituted, out-of-service, inhibited, released from …
     value: Any = None
+    operation: str = ""  # raise, lower or a pulse; empty if the value was set
     outcome: str = ""  # result of the command, for writes
     reason: str = ""
     until: str = ""
@@ -77,7 +78,7 @@ class ChangeLog:
     def _commands(self, tag: str, limit: int) -> Iterator[TagChange]:
         seen: set[tuple[str, str]] = set()  # the newest record of a command has its outcome
         for line in self._lines("commands", f'"target":{_quote(tag)}' if tag else "", AuditRecord):
-            if line.step or (line.issuer, line.id) in seen:
+            if line.step or line.values or (line.issuer, line.id) in seen:
                 continue
             seen.add((line.issuer, line.id))
             yield TagChange(
@@ -86,6 +87,7 @@ class ChangeLog:
                 tag=line.target,
                 did="wrote",
                 value=line.value,
+                operation=line.operation,
                 outcome=line.outcome.value,
                 reason=line.reason,
             )

@@ -23,8 +23,8 @@ from gateway.core.quality import GOOD, Quality, describe, is_bad
 from gateway.core.snapshot import Reading
 from gateway.features.explain.downstream import downstream_steps
 from gateway.features.explain.payloads import ExplainRequest, Explanation, Message
-from gateway.pipeline.commands.dispatcher import command_spec
 from gateway.pipeline.commands.interventions import Intervention
+from gateway.pipeline.commands.rules import command_spec
 from gateway.pipeline.flow import unsynchronised
 from gateway.pipeline.flow.report import PointReportState, deadband_of
 from gateway.pipeline.flow.uplink import CustomMessages, Routes
@@ -374,7 +374,7 @@ class ValueTracer:
 
     def _explain_write(self, configured: ConfiguredTag, requested: str) -> Explanation:
         point = configured.spec.point
-        value = value_from_text(point, requested.encode())
+        value = value_from_text(point, requested.encode(), configured.spec.model.traits().command_kind)
         command = ParsedCommand(
             device=configured.device,
             tag=configured.spec.name,

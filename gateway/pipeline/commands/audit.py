@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.core.command import Command, CommandResult, Outcome
+from gateway.core.command import Command, CommandResult, Operation, Outcome, PartResult
+from gateway.core.formatting import format_count
 from gateway.core.point import Value
 from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.commands.group_result import combine, part_id
 from gateway.pipeline.translate.payload import rfc3339
 
 INTERRUPTED: Final = "was in progress when the gateway stopped"
@@ -20,6 +22,17 @@ NEVER_SENT: Final = "the gateway stopped while it was queued; it was not sent"
 UNFINISHED_OUTCOMES: Final = frozenset({Outcome.ACCEPTED})
 
 Key: TypeAlias = tuple[str, str]  # (issuer, id): two issuers may choose the same id
+
+
+class ValueRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One value in the audit record of a command that has several. Fields are as in `AuditRecord`."""
+
+    tag: str  # `device/tag`
+    value: Any = None
+    operation: str = ""
+    outcome: Outcome
+    reason: str = ""
+    result: Any = None
 
 
 class AuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -30,11 +43,14 @@ class AuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     issuer: str
     step: str = ""  # "select" or "cancel" for a selection; "" for a command
     selection: str = ""  # the id of the selection that a command uses
+    group: str = ""  # the id of the command with several values that this one is part of
     target: str
     value: Any = None  # JSON; bytes as base64
+    operation: str = ""  # "raise", "lower", "pulse", "long pulse" or "pulse of 0.5 s"; "" for set
     outcome: Outcome
     reason: str = ""
     result: Any = None  # the value read back
+    values: tuple[ValueRecord, ...] = ()  # only for a command with several values
 
 
 class InterventionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -55,6 +71,7 @@ class KnownCommand(msgspec.Struct, kw_only=True):
     key: Key
     said: bytes  # encoded target and value, to distinguish a redelivery from a reused id
     result: CommandResult
+    values: int = 1  # number of values in the command
 
 
 class AuditContents(msgspec.Struct, kw_only=True):
@@ -71,9 +88,35 @@ _encode: Final = msgspec.json.Encoder().encode
 _decode: Final = msgspec.json.Decoder(AuditRecord).decode
 
 
-def encode_request(target: str, value: Value) -> bytes:
-    """Encode a command's target and value as bytes for comparison."""
-    return _encode((target, value))
+def encode_request(command: Command) -> bytes:
+    """Encode what a command requests, as bytes for comparison."""
+    return _encode(_request(command.target, command.value, _operation(command)))
+
+
+def encode_group_request(commands: Sequence[Command]) -> bytes:
+    """Encode what a command with several values requests, as bytes for comparison."""
+    return _encode([_request(command.target, command.value, _operation(command)) for command in commands])
+
+
+def describe_request(request: bytes) -> str:
+    """Describe an encoded request for a message."""
+    fields = msgspec.json.decode(request)
+    if isinstance(fields[0], list):
+        return f"a command with {_group_target(len(fields))}"
+    return " as a ".join([f"{fields[0]} = {fields[1]}", *fields[2:]])
+
+
+def _request(target: str, value: Value, operation: str) -> tuple[Value, ...]:
+    # The value of a step implies its operation, which the records of earlier releases lack.
+    return (target, value, operation) if Operation.PULSE.value in operation else (target, value)
+
+
+def _operation(command: Command) -> str:
+    return "" if command.action.operation is Operation.SET else str(command.action)
+
+
+def _group_target(count: int) -> str:
+    return format_count(count, "value")
 
 
 class Audit:
@@ -111,13 +154,14 @@ class Audit:
         Their outcome becomes `unknown`, or `rejected` if they were still queued.
         """
         with self._lock:
-            accepted, problems = _parse_commands(self._commands.open())
-            rejected, more = _parse_commands(self._rejections.open())
+            accepted, unfinished, problems = _parse_commands(self._commands.open())
+            rejected, _, more = _parse_commands(self._rejections.open())
             torn = [*self._bridges.open()[1], *self._interventions.open()[1]]
-            for command in accepted.values():
-                if command.result.outcome in UNFINISHED_OUTCOMES:
-                    command.result = _interrupted_result(command.result)
-                    self._commands.append(_final_line(command, now_ns), sync=False)
+            for key, records in unfinished.items():
+                final = list(_final_records(records, now_ns))
+                for record in final:
+                    self._commands.append(_json(record), sync=False)
+                accepted[key] = _known_command(final[-1])
             self._commands.sync()
         return AuditContents(
             taken=list(accepted.values()), refused=list(rejected.values()), problems=problems + more + torn
@@ -142,6 +186,28 @@ class Audit:
         """Record a rejected command. It is not synced, because nothing was executed."""
         with self._lock:
             self._rejections.append(_line(command, result, now_ns, step), sync=False)
+
+    def record_group(
+        self, commands: Sequence[Command], result: CommandResult, now_ns: int, *, is_accepted: bool
+    ) -> None:
+        """Record the acceptance or the outcome of a command with several values; durably if `is_accepted`."""
+        values = [
+            ValueRecord(
+                tag=command.target, value=command.value, operation=_operation(command), outcome=result.outcome
+            )
+            for command in commands
+        ]
+        record = AuditRecord(
+            time="",
+            id=result.id,
+            issuer=commands[0].issuer,
+            target=_group_target(len(values)),
+            outcome=result.outcome,
+            values=tuple(values),
+        )
+        line = _json(_with_result(record, result, now_ns))
+        with self._lock:
+            (self._commands if is_accepted else self._rejections).append(line, sync=is_accepted)
 
     def select(self, command: Command, result: CommandResult, now_ns: int, step: str) -> None:
         """Durably record a step of a selection. Its id is not remembered for deduplication."""
@@ -176,7 +242,9 @@ def _line(command: Command, result: CommandResult, now_ns: int, step: str = "") 
             step=step,
             selection=command.selection,
             target=command.target,
+            group=command.group,
             value=command.value,
+            operation=_operation(command),
             outcome=result.outcome,
             reason=result.reason,
             result=result.value,
@@ -184,18 +252,60 @@ def _line(command: Command, result: CommandResult, now_ns: int, step: str = "") 
     )
 
 
-def _final_line(command: KnownCommand, now_ns: int) -> bytes:
-    target, value = msgspec.json.decode(command.said)
-    return _json(
-        AuditRecord(
-            time=rfc3339(now_ns) or str(now_ns),
-            id=command.key[1],
-            issuer=command.key[0],
-            target=target,
-            value=value,
-            outcome=command.result.outcome,
-            reason=command.result.reason,
+def _with_result(record: AuditRecord, result: CommandResult, now_ns: int) -> AuditRecord:
+    values = tuple(
+        msgspec.structs.replace(
+            value, outcome=part.result.outcome, reason=part.result.reason, result=part.result.value
         )
+        for value, part in zip(record.values, result.parts, strict=False)
+    )
+    return msgspec.structs.replace(
+        record,
+        time=rfc3339(now_ns) or str(now_ns),
+        outcome=result.outcome,
+        reason=result.reason,
+        values=values or record.values,
+    )
+
+
+def _result(identity: str, record: AuditRecord | ValueRecord) -> CommandResult:
+    return CommandResult(id=identity, outcome=record.outcome, reason=record.reason, value=record.result)
+
+
+def _final_records(records: Sequence[AuditRecord], now_ns: int) -> Iterator[AuditRecord]:
+    """Yield the records that end an interrupted command, its own last.
+
+    `records` are its last record, followed by those of its values if it has several.
+    """
+    command, started = records[0], {record.id: record for record in records[1:]}
+    parts = []
+    for index, value in enumerate(command.values):
+        identity = part_id(command.id, index)
+        record = started.get(identity)
+        if record is None:
+            result = CommandResult(id=identity, outcome=Outcome.REJECTED, reason=NEVER_SENT)
+        elif (result := _result(identity, record)).outcome in UNFINISHED_OUTCOMES:
+            result = _interrupted_result(result)
+            yield _with_result(record, result, now_ns)
+        parts.append(PartResult(value.tag, result))
+    result = combine(command.id, parts) if parts else _interrupted_result(_result(command.id, command))
+    yield _with_result(command, result, now_ns)
+
+
+def _known_command(record: AuditRecord) -> KnownCommand:
+    key, result = (record.issuer, record.id), _result(record.id, record)
+    if not record.values:
+        request = _encode(_request(record.target, record.value, record.operation))
+        return KnownCommand(key=key, said=request, result=result)
+    parts = tuple(
+        PartResult(value.tag, _result(part_id(record.id, index), value))
+        for index, value in enumerate(record.values)
+    )
+    return KnownCommand(
+        key=key,
+        said=_encode([_request(value.tag, value.value, value.operation) for value in record.values]),
+        result=msgspec.structs.replace(result, parts=parts),
+        values=len(parts),
     )
 
 
@@ -213,10 +323,16 @@ def _json(line: AuditRecord) -> bytes:
     return _encode(line) + b"\n"
 
 
-def _parse_commands(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, KnownCommand], list[str]]:
-    """Return the commands by key with their last outcomes, and the problems. Corrupt lines are skipped."""
+def _parse_commands(
+    read: tuple[Iterable[bytes], list[str]],
+) -> tuple[dict[Key, KnownCommand], dict[Key, list[AuditRecord]], list[str]]:
+    """Return the commands with their last outcomes, the records of unfinished ones, and the problems.
+
+    Corrupt lines are skipped.
+    """
     lines, problems = read
     commands: dict[Key, KnownCommand] = {}
+    unfinished: dict[Key, list[AuditRecord]] = {}
     for number, text in enumerate(lines, start=1):
         try:
             line = _decode(text)
@@ -225,7 +341,14 @@ def _parse_commands(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, 
             continue
         if not line.id or line.step:
             continue
-        result = CommandResult(id=line.id, outcome=line.outcome, reason=line.reason, value=line.result)
-        key = (line.issuer, line.id)
-        commands[key] = KnownCommand(key=key, said=encode_request(line.target, line.value), result=result)
-    return commands, problems
+        key = (line.issuer, line.group or line.id)
+        if line.group:
+            if key in unfinished:
+                unfinished[key].append(line)
+            continue
+        commands[key] = _known_command(line)
+        if line.outcome in UNFINISHED_OUTCOMES:
+            unfinished[key] = [line]
+        else:
+            unfinished.pop(key, None)
+    return commands, unfinished, problems

@@ -11,9 +11,19 @@ import msgspec
 
 from gateway.core.abilities import implements
 from gateway.core.clock import UNSYNCHRONISED, Clock
-from gateway.core.command import AgeProof, Arrival, Command, CommandResult, Outcome, Policy, RefusalCause
+from gateway.core.command import (
+    AgeProof,
+    Arrival,
+    Command,
+    CommandResult,
+    Operation,
+    Outcome,
+    Policy,
+    RefusalCause,
+)
 from gateway.core.formatting import exact
 from gateway.core.point import Point, Value, ValueType
+from gateway.core.point_kind import STEP_CODES, PointKind, PointTraits
 from gateway.core.ports import RoundingTarget
 from gateway.core.role import Role
 
@@ -64,6 +74,13 @@ class Writable(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     interval_ns_min: int = 0  # minimum time between two accepted commands
     queue: Queue = Queue.NEVER
     role: Role = Role.OPERATOR  # minimum role of a user who may write it
+    traits: PointTraits | None = None  # None: they follow from the point's type
+    has_strict_enum: bool = False  # only values with a label are accepted
+
+    @property
+    def command_kind(self) -> PointKind:
+        """The meaning of the point's commands."""
+        return PointKind.of_type(self.point.type) if self.traits is None else self.traits.command_kind
 
     def limits(self) -> tuple[float, float]:
         """Return the lowest and highest value that may be written. A missing limit is infinite."""
@@ -87,6 +104,8 @@ def check_target(command: Command, points: Mapping[str, Writable]) -> Rejection 
     if not writable.point.writable:
         reason = f"{command.target} is read-only: it has no `write:` in the configuration"
         return rejection(reason, RefusalCause.NOT_WRITABLE)
+    if (rejected := _check_operation(writable, command)) is not None:
+        return rejected
     if reason := _check_value(writable, command.value):
         return rejection(f"{command.target}: {reason}", RefusalCause.VALUE)
     return None
@@ -155,6 +174,19 @@ def check_age(command: Command, arrival: Arrival, policy: Policy, clock: Clock) 
     return rejection(reason, RefusalCause.AGE)
 
 
+def _check_operation(writable: Writable, command: Command) -> Rejection | None:
+    traits, operation = writable.traits or PointTraits.of_type(writable.point.type), command.action.operation
+    if traits.performs(operation):
+        if traits.command_kind is not PointKind.STEP or command.value == STEP_CODES.get(operation):
+            return None
+    elif operation is not Operation.SET:
+        expected = " or ".join(known.value for known in Operation if traits.performs(known))
+        reason = f"{command.target}: found the operation {operation.value}, expected {expected}"
+        return rejection(reason, RefusalCause.OPERATION)
+    reason = f"{command.target}: found {command.value!r}, expected 1 (lower) or 2 (raise) for a step position"
+    return rejection(reason, RefusalCause.VALUE)
+
+
 def _check_value(writable: Writable, value: Value) -> str:
     point = writable.point
     if not isinstance(value, _TYPES[point.type]) or (
@@ -163,6 +195,9 @@ def _check_value(writable: Writable, value: Value) -> str:
         return f"found {value!r}, expected a value of type {point.type.value}"
     if isinstance(value, float) and not math.isfinite(value):
         return f"found {value!r}, expected a finite number"
+    if writable.has_strict_enum and all(value != number for number, _ in point.labels):
+        choices = ", ".join(f"{number} ({label})" for number, label in point.labels)
+        return f"found {value!r}, expected one of {choices}"
     for place, number in _numbers(value):
         if excess := _describe_excess(writable, number):
             return place + excess
@@ -187,6 +222,11 @@ def _describe_excess(writable: Writable, number: float) -> str:
     if number > high:
         return f"{number}{unit} is above {exact(high)}{unit}, the maximum"
     return ""
+
+
+def audit_failure(error: str) -> Rejection:
+    """Return the rejection of a command whose acceptance could not be written to the audit file."""
+    return rejection(f"{error}; commands that cannot be audited are not executed", RefusalCause.STORAGE)
 
 
 def seconds(duration_ns: int) -> str:

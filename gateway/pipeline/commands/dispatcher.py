@@ -9,46 +9,45 @@ from typing import Final
 import msgspec
 
 from gateway.aio.eager import start_eagerly
-from gateway.config.site import CommandRule, Site
+from gateway.config.site import Site
 from gateway.core.abilities import implements
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import (
     SET,
     Action,
-    AgeProof,
     Arrival,
+    Assignment,
     Command,
     CommandResult,
     Outcome,
     Policy,
     RefusalCause,
 )
-from gateway.core.errors import Problem
 from gateway.core.metrics import Family, Sample
-from gateway.core.point import Layout, Value
-from gateway.core.poison import PoisonInputError, isolated
+from gateway.core.point import Layout, Point, Value
+from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandTarget, RoundingTarget
 from gateway.core.role import Role
 from gateway.core.service import Part
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.callers import Callers
 from gateway.pipeline.commands.checks import Writable
+from gateway.pipeline.commands.execution import Progress
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
+from gateway.pipeline.commands.rules import CommandRules, CompiledRule
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.translate.command import (
     PAYLOAD_BYTES_MAX,
-    STATUS_CODES,
-    CommandSpec,
     ParsedCommand,
     RejectedCommand,
-    build_reply,
 )
-from gateway.pipeline.translate.errors import RuleError
-from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
-from gateway.pipeline.translate.one_topic import METHOD_RESPONSES, with_status
-from gateway.pipeline.translate.payload import Format
-from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
+from gateway.pipeline.translate.command_group import (
+    ParsedGroup,
+    ParsedMessage,
+    target_of_message,
+)
+from gateway.pipeline.translate.command_value import kind_of_type
 from gateway.pipeline.views.source import CommandCounts
 
 IN_FLIGHT_MAX: Final = 256  # commands being validated or executed; further ones are rejected
@@ -67,12 +66,6 @@ IN_FLIGHT: Final = Bound(
     beyond="further ones are rejected",
     lost="refused",
 )
-
-
-class _Rule(msgspec.Struct, frozen=True):
-    rule: CommandRule
-    translator: Translator
-    policy: Policy
 
 
 class CommandDispatcher(Part):
@@ -103,7 +96,11 @@ class CommandDispatcher(Part):
         self._clock = clock
         self._launch = launch
         self._target_of = target_of
-        self._rules: dict[str, list[_Rule]] = {}
+        self._writables: Mapping[str, Writable] = {}
+        self._rules: Final = CommandRules(self.kind_of)
+        self.filters: Final = self._rules.filters
+        self.topics_of: Final = self._rules.topics_of
+        self.parse: Final = self._rules.parse
         self.callers = Callers({}, ())  # programs that may send commands over HTTP
         self.in_flight = 0  # commands being validated or executed
         self.last = ""  # one-line summary of the last command
@@ -112,16 +109,15 @@ class CommandDispatcher(Part):
 
     def set_rules(self, site: Site, layouts: Sequence[Layout], writables: Mapping[str, Writable]) -> None:
         """Apply the command rules of `site`. `writables` must come from the same site."""
-        self._rules = {}
-        indexed = IndexedLayouts(layouts)
-        for rule in site.commands:
-            if not rule.model.topic:  # this uplink has no configurable topics
-                continue
-            translation = TranslationMap(gateway=site.name, site=site.site, commands=command_spec(rule))
-            compiled = compile_map(translation, indexed)
-            self._rules.setdefault(rule.uplink, []).append(_Rule(rule, compiled, policy_of(rule)))
-        self.callers = Callers(site.callers, layouts)
+        self._writables = writables
+        self._rules.apply(site, layouts)
+        self.callers = Callers(site.callers, layouts, self.kind_of)
         self._gatekeeper.use_points(writables)
+
+    def kind_of(self, point: Point) -> PointKind:
+        """Return the meaning of a point's commands."""
+        writable = self._writables.get(point.name)
+        return kind_of_type(point) if writable is None else writable.command_kind
 
     def status(self) -> CommandCounts:
         """Return the command counts by outcome."""
@@ -134,6 +130,7 @@ class CommandDispatcher(Part):
             expired_total=outcomes[Outcome.EXPIRED],
             unknown_total=outcomes[Outcome.UNKNOWN],
             last=self.last,
+            failures=self._gatekeeper.failures.recent(),
         )
 
     def levels(self) -> tuple[Level, ...]:
@@ -144,27 +141,14 @@ class CommandDispatcher(Part):
         )
 
     def metrics(self) -> Iterable[Family]:
-        """Yield the count of commands that are missing from the audit file."""
+        """Yield the counts of failed commands, and of those that are missing from the audit file."""
+        yield self._gatekeeper.failures.metric()
         yield Family(
             name="gateway_command_unaudited_commands_total",
             help="Commands rejected during a flood, with a response but without an audit record.",
             kind="counter",
             samples=(Sample(self.unaudited),),
         )
-
-    def filters(self, uplink: str) -> tuple[tuple[str, int], ...]:
-        """Return the topic filters that an uplink must subscribe to, with their QoS."""
-        return tuple(
-            (topic_filter, rule.rule.model.qos)
-            for rule in self._rules.get(uplink, ())
-            for topic_filter in rule.translator.filters
-        )
-
-    def topics_of(self, point: str) -> list[str]:
-        """Return the topics that accept commands for `device/tag`."""
-        rules = [rule for uplink_rules in self._rules.values() for rule in uplink_rules]
-        pairs = [pair for rule in rules for pair in rule.translator.command_topics()]
-        return [topic.decode() for topic, name in pairs if name == point]
 
     def on_message(self, message: CommandMessage) -> None:
         """Handle a message received on a command topic."""
@@ -178,12 +162,8 @@ class CommandDispatcher(Part):
             self.overload_rejections += 1
             parsed = _too_many(parsed)
         if self.in_flight >= IN_FLIGHT_WITH_REJECTED_MAX:
-            self._reply(
-                message,
-                rule,
-                parsed,
-                CommandResult(id=parsed.id or "", outcome=Outcome.REJECTED, reason="too many commands"),
-            )
+            result = CommandResult(id=parsed.id or "", outcome=Outcome.REJECTED, reason="too many commands")
+            rule.reply(message, parsed, result, self._clock.wall_ns())
             self.flooded()
             message.acknowledge()
             return
@@ -235,9 +215,22 @@ class CommandDispatcher(Part):
             parsed, issuer=issuer, arrival=arrival, policy=policy, selection=selection, role=role
         )
 
+    async def command_all(
+        self, assignments: Sequence[Assignment], *, issuer: str, role: Role | None = None
+    ) -> CommandResult:
+        """Execute a command with several values, as in `CommandService.command_all`."""
+        if not assignments:
+            return CommandResult(
+                id="", outcome=Outcome.REJECTED, reason="found no values, expected at least one"
+            )
+        parts = [
+            _parsed_command(part.device, part.tag, part.value, action=part.action) for part in assignments
+        ]
+        return await self.execute(ParsedGroup(parts=tuple(parts)), issuer=issuer, role=role)
+
     async def execute(
         self,
-        parsed: ParsedCommand | RejectedCommand,
+        parsed: ParsedMessage,
         *,
         issuer: str,
         arrival: Arrival = _LIVE,
@@ -256,12 +249,9 @@ class CommandDispatcher(Part):
             is_known = parsed.id is not None and self.result_of(parsed.id, issuer=issuer) is not None
             denial = None if is_known else self._gatekeeper.check_role(target, role)
             if denial is not None:
-                rejection = RejectedCommand(
-                    reason=denial.reason, target=target, reply_topic=parsed.reply_topic, id=parsed.id
+                parsed = RejectedCommand(
+                    reason=denial.reason, target=target, id=parsed.id, cause=denial.cause
                 )
-                rejected = await self._gatekeeper.reject(rejection, issuer=issuer)
-                self._record_last(rejection, rejected)
-                return msgspec.structs.replace(rejected, cause=denial.cause)
         if isinstance(parsed, RejectedCommand):
             result = await self._gatekeeper.reject(parsed, issuer=issuer)
             self._record_last(parsed, result)
@@ -274,17 +264,40 @@ class CommandDispatcher(Part):
                 resume_readers()
                 on_progress(result)
 
-            result = await self._gatekeeper.execute_parsed(
+            result = await self._submit(
                 parsed,
-                self._target_of(parsed.device) or _MissingDriver(),
                 progress,
                 issuer=issuer,
                 arrival=arrival,
                 policy=policy,
                 selection=selection,
+                role=role,
             )
         self._record_last(parsed, result)
         return result
+
+    def _submit(
+        self,
+        parsed: ParsedCommand | ParsedGroup,
+        on_progress: Progress,
+        *,
+        issuer: str,
+        arrival: Arrival,
+        policy: Policy,
+        selection: str = "",
+        role: Role | None = None,
+    ) -> Awaitable[CommandResult]:
+        if isinstance(parsed, ParsedGroup):
+            return self._gatekeeper.groups.execute(
+                parsed, self._route_of, on_progress, issuer=issuer, arrival=arrival, policy=policy, role=role
+            )
+        route = self._route_of(parsed.device)
+        return self._gatekeeper.execute_parsed(
+            parsed, route, on_progress, issuer=issuer, arrival=arrival, policy=policy, selection=selection
+        )
+
+    def _route_of(self, device: str) -> CommandTarget:
+        return self._target_of(device) or _MissingDriver()
 
     async def reject(
         self,
@@ -320,7 +333,7 @@ class CommandDispatcher(Part):
         with self._track_in_flight() as resume_readers:
             if resume_readers is None:
                 return await self._gatekeeper.reject(_too_many(parsed), issuer=issuer)
-            route = self._target_of(device) or _MissingDriver()
+            route = self._route_of(device)
             result = await self._gatekeeper.select(parsed, route, issuer=issuer)
         if result.outcome is Outcome.ACCEPTED:
             self._launch("selection", self._gatekeeper.watch_selection(result.id))
@@ -333,7 +346,7 @@ class CommandDispatcher(Part):
 
         Each target has one at a time, not counted against the limit for users.
         """
-        route = self._target_of(device) or _MissingDriver()
+        route = self._route_of(device)
         return await self._gatekeeper.execute_automatic(
             _parsed_command(device, tag, value), route, issuer=issuer
         )
@@ -368,30 +381,7 @@ class CommandDispatcher(Part):
             self.in_flight -= 1
             go_on()
 
-    def parse(
-        self, uplink: str, topic: str, payload: bytes
-    ) -> tuple[_Rule | None, ParsedCommand | RejectedCommand | None]:
-        """Parse a message and return the matching rule and the command.
-
-        If no rule yields a command, return the most useful rejection and its rule.
-        """
-        name = topic.encode()
-        best: tuple[_Rule | None, ParsedCommand | RejectedCommand | None] = (None, None)
-        for rule in self._rules.get(uplink, ()):
-            try:
-                with isolated():
-                    parsed = rule.translator.backward(name, payload)
-            except PoisonInputError as error:
-                parsed = RejectedCommand(reason=f"{topic}: {error}", target=topic)
-            if isinstance(parsed, ParsedCommand):
-                return rule, parsed
-            if not isinstance(best[1], RejectedCommand) or _rank(parsed) > _rank(best[1]):
-                best = (rule, parsed)
-        return best
-
-    async def _handle(
-        self, message: CommandMessage, rule: _Rule, parsed: ParsedCommand | RejectedCommand
-    ) -> None:
+    async def _handle(self, message: CommandMessage, rule: CompiledRule, parsed: ParsedMessage) -> None:
         is_open = True
 
         def close() -> None:
@@ -406,7 +396,7 @@ class CommandDispatcher(Part):
             if result.outcome is Outcome.ACCEPTED:
                 close()
             if not rule.rule.model.responds_once:
-                self._reply(message, rule, parsed, result)
+                rule.reply(message, parsed, result, self._clock.wall_ns())
 
         try:
             if rule.rule.model.when == "leading" and not (self._leads and await self._leads()):
@@ -415,52 +405,30 @@ class CommandDispatcher(Part):
             if isinstance(parsed, RejectedCommand):
                 result = await self._gatekeeper.reject(parsed, issuer=issuer)
             else:
-                result = await self._gatekeeper.execute_parsed(
+                result = await self._submit(
                     parsed
                     if rule.rule.model.rule.dedupe == "id"
                     else msgspec.structs.replace(parsed, id=None),
-                    self._target_of(parsed.device) or _MissingDriver(),
                     progress,
                     issuer=issuer,
-                    arrival=message.arrival,
+                    arrival=rule.arrival(message, parsed),
                     policy=rule.policy,
                 )
                 if parsed.id is not None:
                     result = msgspec.structs.replace(result, id=parsed.id)
             self._record_last(parsed, result)
-            self._reply(message, rule, parsed, result)
+            rule.reply(message, parsed, result, self._clock.wall_ns())
         finally:
             self.in_flight -= 1
             close()
 
-    def _record_last(self, parsed: ParsedCommand | RejectedCommand, result: CommandResult) -> None:
-        target = f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target
+    def _record_last(self, parsed: ParsedMessage, result: CommandResult) -> None:
+        target = target_of_message(parsed)
         value_text = f" = {parsed.value!r}" if isinstance(parsed, ParsedCommand) else ""
+        if isinstance(parsed, ParsedGroup) and len(parsed.parts) > 1:
+            value_text = f" and {len(parsed.parts) - 1} more"
         reason = f": {result.reason}" if result.reason else ""
         self.last = f"{target}{value_text} {result.outcome.value}{reason}"
-
-    def _reply(
-        self,
-        message: CommandMessage,
-        rule: _Rule,
-        parsed: ParsedCommand | RejectedCommand,
-        result: CommandResult,
-    ) -> None:
-        topic, qos = parsed.reply_topic, rule.rule.model.qos
-        if topic is None:
-            return
-        if topic.startswith(METHOD_RESPONSES):
-            status = parsed.status if isinstance(parsed, RejectedCommand) else STATUS_CODES[result.outcome]
-            topic, qos = with_status(topic, status), 0  # QoS 1 would resend it on the next connection
-        message.reply(topic, build_reply(result, now_ns=self._clock.wall_ns()), qos)
-
-
-def _rank(rejection: RejectedCommand) -> tuple[bool, int]:
-    """Rank the rejections of one message by different rules.
-
-    The lower the status, the further the rule got: an invalid value, an unknown tag, method or topic.
-    """
-    return rejection.reply_topic is not None, -rejection.status
 
 
 def _parsed_command(
@@ -478,19 +446,20 @@ def _parsed_command(
     )
 
 
-def _too_long(parsed: ParsedCommand | RejectedCommand, size_bytes: int) -> RejectedCommand:
-    target = f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target
+def _too_long(parsed: ParsedMessage, size_bytes: int) -> RejectedCommand:
+    target = target_of_message(parsed)
     reason = f"{target}: found {size_bytes} bytes, expected at most {PAYLOAD_BYTES_MAX}"
     return RejectedCommand(reason=reason, target=target, reply_topic=parsed.reply_topic, status=_TOO_LARGE)
 
 
-def _too_many(parsed: ParsedCommand | RejectedCommand) -> RejectedCommand:
+def _too_many(parsed: ParsedMessage) -> RejectedCommand:
     return RejectedCommand(
         reason=f"{IN_FLIGHT_MAX} commands are already in progress",
-        target=f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target,
+        target=target_of_message(parsed),
         reply_topic=parsed.reply_topic,
         id=parsed.id,
         status=_TOO_MANY,
+        cause=RefusalCause.CROWDED,
     )
 
 
@@ -500,44 +469,3 @@ class _MissingDriver:
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:  # noqa: ARG002
         reason = f"no driver for {command.device}"
         return command.result(Outcome.REJECTED, reason)
-
-
-def command_spec(rule: CommandRule) -> CommandSpec:
-    """Convert a configured command rule to the translator's `CommandSpec`."""
-    model = rule.model
-    return CommandSpec(
-        match=tuple(model.match),
-        topic=model.topic,
-        reply=model.reply or "",
-        format=Format(model.format),
-        binary=model.binary or "",
-        where=tuple(model.where.items()),
-        rename=tuple((name, tuple(table.items())) for name, table in model.rename.items()),
-        has_one_topic=model.has_one_topic,
-        method=model.method or "",
-    )
-
-
-def check_commands(site: Site, layouts: Iterable[Layout]) -> list[Problem]:
-    """Return naming problems in rules with `rename`. Other rules cannot clash unless their topics do."""
-    problems: list[Problem] = []
-    layouts = IndexedLayouts.of(layouts)
-    for rule in site.commands:
-        if not rule.model.rename:
-            continue
-        try:
-            compile_map(
-                TranslationMap(gateway=site.name, site=site.site, commands=command_spec(rule)), layouts
-            )
-        except RuleError as error:
-            problems += [
-                Problem((*rule.path, *problem.path), problem.found, problem.expected)
-                for problem in error.problems
-            ]
-    return problems
-
-
-def policy_of(rule: CommandRule) -> Policy:
-    """Return a rule's policy on the age of commands."""
-    settings = rule.model.rule
-    return Policy(ttl_ns=settings.ttl_ns, age_proof=AgeProof(settings.age_proof))

@@ -9,11 +9,9 @@ from typing import Final
 from gateway.core.bounded import Bound
 from gateway.core.command import Outcome
 from gateway.pipeline.commands.audit import Key, KnownCommand
-from gateway.pipeline.commands.point_queue import IN_PROGRESS_MAX, WAITING_MAX
 
 ACCEPTED_MAX: Final = 10_000  # ids of accepted commands remembered; beyond this the oldest are evicted
 REJECTED_MAX: Final = 1_000  # ids of rejected commands remembered
-UNFINISHED_MAX: Final = IN_PROGRESS_MAX * (1 + WAITING_MAX)
 
 ACCEPTED_IDS: Final = Bound(
     noun="command_taken",
@@ -33,31 +31,38 @@ REJECTED_IDS: Final = Bound(
 
 
 class Memory:
-    """A bounded cache of recent commands by key. Commands in progress are never evicted."""
+    """A bounded cache of recent commands by key. Commands in progress are never evicted.
 
-    __slots__ = ("_known", "evicted", "limit")
+    Each value of a command counts against the limit.
+    """
+
+    __slots__ = ("_known", "_values", "evicted", "limit")
 
     def __init__(self, commands: Iterable[KnownCommand], limit: int) -> None:
         self._known: OrderedDict[Key, KnownCommand] = OrderedDict()
+        self._values = 0
         self.limit = limit
         self.evicted = 0
         for command in commands:
             self.remember(command)
 
     def __len__(self) -> int:
-        return len(self._known)
+        return self._values
 
     def get(self, key: Key) -> KnownCommand | None:
         return self._known.get(key)
 
     def remember(self, command: KnownCommand) -> None:
+        """Add a command with a new key, and evict the oldest finished ones beyond the limit."""
         self._known[command.key] = command
-        while len(self._known) > self.limit:
+        self._values += command.values
+        for _ in range(len(self._known)):
+            if self._values <= self.limit:
+                break
             key, oldest = next(iter(self._known.items()))
             if oldest.result.outcome is Outcome.ACCEPTED:
                 self._known.move_to_end(key)
-                if len(self._known) <= self.limit + UNFINISHED_MAX:
-                    break
             else:
                 self.evicted += 1
+                self._values -= oldest.values
                 del self._known[key]

@@ -1,4 +1,4 @@
-"""Runs the commands for each point one at a time. Set-points are queued; switching commands are not."""
+"""Runs the commands for each point one at a time. The point's `Queue` mode decides whether others wait."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Final
 import msgspec
 
 from gateway.core.bounded import Bound, Level
-from gateway.core.command import Command, Outcome, RefusalCause
+from gateway.core.command import Command, Operation, Outcome, RefusalCause
 from gateway.pipeline.commands.checks import Queue, Rejection, rejection
 
 IN_PROGRESS_MAX: Final = 64  # points with a command in flight, excluding bridge commands
 # Limit (Commands): Commands queued for one point.
-# Beyond: The command is rejected.
+# Beyond: The command is rejected. If its sender gets no response, that sender's oldest one is instead.
 WAITING_MAX: Final = 16  # commands queued for one point
 
 RUNNING: Final = Bound(
@@ -39,7 +39,8 @@ class QueueEntry(msgspec.Struct, eq=False):
     # resolves to None when the command may start, or to its rejection
     begun: asyncio.Future[Rejection | None]
     waits_for: str = ""  # id of the preceding command; "" if it started immediately
-    is_carried: bool = False  # a bridge command, which does not count against `IN_PROGRESS_MAX`
+    is_counted: bool = True  # counts against `IN_PROGRESS_MAX`
+    has_response: bool = True  # as in `Arrival`
 
     @property
     def has_started(self) -> bool:
@@ -63,14 +64,16 @@ class PointQueues:
             WAITING.at(waiting, IN_PROGRESS_MAX * WAITING_MAX, self._queue_overflows),
         )
 
-    def check(self, command: Command, queue: Queue) -> Rejection | None:
+    def check(self, command: Command, queue: Queue, *, has_response: bool = True) -> Rejection | None:
         """Return a rejection if the command can neither start nor be queued now."""
         entries = self._by_target.get(command.target)
         if entries is None:
             return None
-        if queue is Queue.NEVER or command.selection:
+        if queue is Queue.NEVER or command.selection or command.action.operation is not Operation.SET:
             return rejection(_busy(entries), RefusalCause.BUSY)
-        if queue is Queue.EVERY and len(entries) > WAITING_MAX:
+        if len(entries) > WAITING_MAX and not _replaceable(
+            entries, command, queue, has_response=has_response
+        ):
             self._queue_overflows += 1
             reason = (
                 f"{WAITING_MAX} commands are already queued for {command.target}; set queue: latest in its "
@@ -87,15 +90,20 @@ class PointQueues:
         reason = f"{IN_PROGRESS_MAX} commands are already in progress, the limit is {IN_PROGRESS_MAX}"
         return rejection(reason, RefusalCause.CROWDED)
 
-    def enter(self, command: Command, queue: Queue, *, is_carried: bool = False) -> QueueEntry:
+    def enter(
+        self, command: Command, queue: Queue, *, is_counted: bool = True, has_response: bool = True
+    ) -> QueueEntry:
         """Enqueue a command that has passed `check`. The caller must always call `leave` afterwards."""
         entries = self._by_target.setdefault(command.target, [])
-        if queue is Queue.LATEST:
-            reason = f"superseded by the newer command {command.id} before it was sent"
-            for waiting in entries[1:]:
-                waiting.begun.set_result(rejection(reason, RefusalCause.OVERTAKEN))
-            del entries[1:]
-        entry = QueueEntry(command, asyncio.get_running_loop().create_future(), is_carried=is_carried)
+        if queue is Queue.LATEST or len(entries) > WAITING_MAX:
+            older = _replaceable(entries, command, queue, has_response=has_response)
+            _supersede(entries, older if queue is Queue.LATEST else older[:1], command)
+        entry = QueueEntry(
+            command,
+            asyncio.get_running_loop().create_future(),
+            is_counted=is_counted,
+            has_response=has_response,
+        )
         if entries:
             entry.waits_for = entries[-1].command.id
         else:
@@ -104,10 +112,20 @@ class PointQueues:
         return entry
 
     async def wait(self, entry: QueueEntry, *, within_ns: int) -> Rejection | None:
-        """Wait for the command's turn and return None, or return a rejection if it is superseded or times
-        out.
+        """Wait for the command's turn. Return a rejection if it is superseded or times out.
+
+        A sender without a response cannot retry, so its newest command must not expire behind its older
+        ones. It supersedes them when half of its time is over.
         """
-        await asyncio.wait([entry.begun], timeout=max(within_ns, 0) / 1e9)
+        timeout_s = max(within_ns, 0) / 1e9
+        if not entry.has_response:
+            timeout_s /= 2
+            await asyncio.wait([entry.begun], timeout=timeout_s)
+            if not entry.begun.done() and (entries := self._by_target[entry.command.target])[-1] is entry:
+                older = _replaceable(entries, entry.command, Queue.EVERY, has_response=False)
+                _supersede(entries, older, entry.command)
+        if not entry.begun.done():
+            await asyncio.wait([entry.begun], timeout=timeout_s)
         if entry.begun.done():
             return entry.begun.result()
         reason = f"expired while waiting: {_busy(self._by_target[entry.command.target])}"
@@ -130,7 +148,30 @@ class PointQueues:
         return {entries[0].command.device for entries in self._by_target.values()}
 
     def _in_flight(self) -> int:
-        return sum(not entries[0].is_carried for entries in self._by_target.values())
+        return sum(entries[0].is_counted for entries in self._by_target.values())
+
+
+def _replaceable(
+    entries: list[QueueEntry], command: Command, queue: Queue, *, has_response: bool
+) -> list[QueueEntry]:
+    """Return the waiting entries that `command` may supersede, oldest first.
+
+    A value of a group is never superseded, which would stop the group, and supersedes none, because it may
+    never be sent.
+    """
+    if command.group or (has_response and queue is not Queue.LATEST):
+        return []
+    waiting = [entry for entry in entries[1:] if not entry.command.group and entry.command is not command]
+    if queue is Queue.LATEST:
+        return waiting
+    return [entry for entry in waiting if not entry.has_response and entry.command.issuer == command.issuer]
+
+
+def _supersede(entries: list[QueueEntry], older: list[QueueEntry], command: Command) -> None:
+    reason = f"superseded by the newer command {command.id} before it was sent"
+    for entry in older:
+        entry.begun.set_result(rejection(reason, RefusalCause.OVERTAKEN))
+        entries.remove(entry)
 
 
 def _busy(entries: list[QueueEntry]) -> str:

@@ -78,6 +78,9 @@ class Selections:
         if type(command.value) is not type(first.value) or command.value != first.value:
             reason = f"{command.target} was selected for {first.value!r}, found {command.value!r}"
             return rejection(reason, RefusalCause.NOT_SELECTED)
+        if command.action != first.action:
+            reason = f"{command.target} was selected for {first.action}, found {command.action}"
+            return rejection(reason, RefusalCause.NOT_SELECTED)
         return None
 
     def is_full(self) -> bool:

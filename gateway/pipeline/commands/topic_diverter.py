@@ -38,6 +38,7 @@ class TopicDiverter:
         self._last_poison = ""
         self.offline_reason = commands.offline_reason
         self.command = commands.command
+        self.execute = commands.execute
         self.refuse = commands.refuse
         self.flooded = commands.flooded
 

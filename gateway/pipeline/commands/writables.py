@@ -45,11 +45,18 @@ class Writables(Mapping[str, Writable]):
         model = self._devices[layout.device].tags[point.tag].model
         write = model.write
         if write is None:
-            return Writable(point=point)
+            return Writable(point=point, traits=model.traits())
         is_switch = model.is_switch or name in self._switched
-        queue = Queue.NEVER if is_switch else Queue(write.queue)
-        role = Role.of(write.role)
-        return Writable(point=point, low=write.min, high=write.max, queue=queue, role=role)
+        is_queued = not is_switch or (write.queue is not None and model.is_plain_bool)
+        return Writable(
+            point=point,
+            low=write.min,
+            high=write.max,
+            queue=Queue(write.queue or "every") if is_queued else Queue.NEVER,
+            role=Role.of(write.role),
+            traits=model.traits(),
+            has_strict_enum=write.enum == "strict",
+        )
 
     def __iter__(self) -> Iterator[str]:
         return _names(self._layouts)

@@ -30,6 +30,7 @@ from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.outbox import Outbox, Position
 from gateway.pipeline.flow.rejected import RejectedStore
 from gateway.pipeline.translate.command import RejectedCommand
+from gateway.pipeline.translate.command_group import ParsedMessage
 
 if TYPE_CHECKING:  # needed only for an annotation
     from gateway.core.connection_test import Tester
@@ -168,6 +169,12 @@ class UplinkCommands(Protocol):
         """Execute a command from a message that a rule with this `policy` accepts; see
         `CommandService.command`.
         """
+        ...
+
+    async def execute(
+        self, parsed: ParsedMessage, *, issuer: str, arrival: Arrival = ..., policy: Policy = ...
+    ) -> CommandResult:
+        """Execute a parsed command, which may have several values, or audit an invalid one."""
         ...
 
     async def refuse(self, rejection: RejectedCommand, *, issuer: str) -> None:

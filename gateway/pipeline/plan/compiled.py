@@ -19,7 +19,7 @@ from gateway.core.errors import Problem
 from gateway.core.point import Layout, TemplatePoints
 from gateway.pipeline.bridges.route import BridgePlan
 from gateway.pipeline.commands.checks import Writable
-from gateway.pipeline.commands.dispatcher import check_commands
+from gateway.pipeline.commands.rules import check_commands
 from gateway.pipeline.commands.writables import Writables
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.resettable_counters import CounterBlock
@@ -175,7 +175,7 @@ def compile_site(
         layouts.extend(group.layout for group in windows.groups)
     counter_blocks = tuple(resettable_counter_blocks(site, layouts, layouts_known))
     layouts.extend(block.layout for block in counter_blocks)
-    bridges, bridge_problems = compile_bridges(site, layouts, virtual)
+    bridges, bridge_problems = compile_bridges(site, layouts, virtual, links)
     problems.extend(bridge_problems)
     current_layouts = [with_current_labels(layout, site) for layout in layouts]
     problems.extend(check_rules(site, current_layouts))

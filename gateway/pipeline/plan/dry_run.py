@@ -38,6 +38,7 @@ from gateway.pipeline.plan.plugins import driver_plugin, load_link_compiler
 from gateway.pipeline.plan.rules import RuleCompiler
 from gateway.pipeline.plan.subscriptions import LANES, columns_of, rule_subscription, stream_name
 from gateway.pipeline.translate.command import ParsedCommand
+from gateway.pipeline.translate.command_group import ParsedGroup
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 
 FIRST_SCAN_NS: Final = 1_767_225_600_000_000_000  # 2026-01-01T00:00:00Z, the time of a test case's first scan
@@ -167,6 +168,7 @@ class DryRun:
         bridges = Bridges(
             commands=self._dispatcher,
             read=lambda _device, _tag: None,
+            device_has=lambda _device, _tag, _value: None,
             clock=clock,
             launch=lambda _name, task: task.close(),
         )
@@ -270,6 +272,8 @@ class DryRun:
             _rule, command = self._dispatcher.parse(name, topic, payload)
             if isinstance(command, ParsedCommand):
                 return self._execute(command, issuer=f"uplink:{name}")
+            if isinstance(command, ParsedGroup):
+                raise ValueError("found a list of values, expected one value: a dry run shows one write")
             if command is not None and command.target != topic:  # the topic matched a command rule
                 raise ValueError(command.reason)
             rejection = rejection if command is None else command.reason

@@ -10,11 +10,22 @@ import msgspec
 from gateway.core.command import SET, Action, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Point, Value
+from gateway.core.point_kind import PointKind
 from gateway.pipeline.translate.binary import FORMS, read
+from gateway.pipeline.translate.command_fields import (
+    NAMES,
+    check_names,
+    command_id,
+    duration_ns,
+    issued_ns,
+    requested_action,
+    requested_value,
+)
 from gateway.pipeline.translate.command_payload import PARSERS
 from gateway.pipeline.translate.command_value import (
     InvalidPayloadError,
-    describe_input,
+    KindOf,
+    kind_of_type,
     quote_input,
     value_from_json,
     value_from_text,
@@ -26,11 +37,8 @@ from gateway.pipeline.translate.payload import SENML, Format, encode, sanitise
 from gateway.pipeline.translate.rename import Renames, apply_renames, receiver_name
 from gateway.pipeline.translate.topic import TopicTemplate, check_topic, placeholder_values
 
-PAYLOAD_BYTES_MAX: Final = 65_536  # ample, since a command sets only one point
-ID_CHARACTERS_MAX: Final = 128
-TTL_SECONDS_MAX: Final = 86_400
+PAYLOAD_BYTES_MAX: Final = 65_536
 COMMAND_FORMATS: Final = (Format.RAW, *PARSERS)
-NAMES: Final = ("id", "v", "t", "ttl")
 STATUS_CODES: Final = {
     Outcome.ACCEPTED: 202,  # still in progress
     Outcome.SENT: 200,
@@ -82,6 +90,7 @@ class RejectedCommand(msgspec.Struct, frozen=True, kw_only=True):
     value: Value = None  # the requested value, if it is known
     action: Action = SET
     cause: RefusalCause | None = None
+    is_stray: bool = False  # for another gateway, or from an unknown sender: not listed as a failure
 
 
 class _Entry(msgspec.Struct, frozen=True):
@@ -129,7 +138,9 @@ class CommandMap:
         """Return each command topic with the point it sets, to detect clashes between rules."""
         return ((topic, entry.point.name) for topic, entry in self._entries.items())
 
-    def parse(self, topic: bytes, payload: bytes) -> ParsedCommand | RejectedCommand:
+    def parse(
+        self, topic: bytes, payload: bytes, kind_of: KindOf = kind_of_type
+    ) -> ParsedCommand | RejectedCommand:
         """Parse a command message: a bare value, or {"id", "v", "t": ms since 1970, "ttl": seconds}.
 
         The gatekeeper, not this method, checks whether the point is writable. Never raises, whatever the
@@ -141,6 +152,7 @@ class CommandMap:
         return parse_command(
             entry.point,
             payload,
+            kind=kind_of(entry.point),
             form=self._format,
             binary=self._binary,
             reply_topic=entry.reply_topic,
@@ -170,6 +182,7 @@ class CommandMap:
                 reason=f"no device of this gateway has the topic {quote_input(topic)}",
                 target=topic,
                 status=NO_ROUTE,
+                is_stray=True,
             )
         reason = (
             f"{device} has no tag {quote_input(tag)} that accepts commands{did_you_mean(tag, owner.tags)}"
@@ -180,13 +193,16 @@ class CommandMap:
                 reply_to = self._reply.render({**owner.names, "tag": tag})
             except RuleError:  # the tag name is not valid in a reply topic
                 reason += "; no reply sent, because the tag name is not valid in the reply topic"
-        return RejectedCommand(reason=reason, target=f"{device}/{tag}", reply_topic=reply_to)
+        return RejectedCommand(
+            reason=reason, target=f"{device}/{tag}", reply_topic=reply_to, cause=RefusalCause.NOT_WRITABLE
+        )
 
 
 def parse_command(
     point: Point,
     payload: bytes,
     *,
+    kind: PointKind | None = None,
     form: Format = Format.JSON,
     binary: str = "",
     reply_topic: bytes | None = None,
@@ -201,44 +217,55 @@ def parse_command(
             raise InvalidPayloadError(f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")
         if form is Format.RAW:
             if binary:
-                value = value_from_json(point, read(binary, point, payload))
+                value = value_from_json(point, read(binary, point, payload), kind)
             else:
-                value = value_from_text(point, payload)
+                value = value_from_text(point, payload, kind)
             return _command(point, value, {}, reply_topic)
         decoded = PARSERS[form](payload)
         fields = decoded if isinstance(decoded, dict) else {"v": decoded}
         if form in SENML and "n" in fields:
             check_record(fields.pop("n"))
     except InvalidPayloadError as error:
-        return RejectedCommand(reason=f"{point.name}: {error}", target=point.name, reply_topic=reply_topic)
-    return command_from_fields(point, fields, reply_topic=reply_topic)
+        return RejectedCommand(
+            reason=f"{point.name}: {error}",
+            target=point.name,
+            reply_topic=reply_topic,
+            cause=RefusalCause.VALUE,
+        )
+    return command_from_fields(point, fields, kind=kind, reply_topic=reply_topic)
 
 
 def command_from_fields(
-    point: Point, fields: Mapping[Any, Any], *, reply_topic: bytes | None
+    point: Point, fields: Mapping[Any, Any], *, kind: PointKind | None, reply_topic: bytes | None
 ) -> ParsedCommand | RejectedCommand:
-    """Convert a decoded object with `v` and optionally `id`, `t` and `ttl` to a command. Never raises."""
+    """Convert a decoded object with the keys in `NAMES` to a command. Never raises."""
     identity: str | None = None
     try:
         identity = command_id(fields)
-        _check_names(fields)
-        return _command(point, value_from_json(point, fields["v"]), fields, reply_topic)
+        check_names(fields, NAMES)
+        action = requested_action(fields)
+        return _command(point, requested_value(point, kind, fields, action), fields, reply_topic, action)
     except InvalidPayloadError as error:
         return RejectedCommand(
-            reason=f"{point.name}: {error}", target=point.name, reply_topic=reply_topic, id=identity
+            reason=f"{point.name}: {error}",
+            target=point.name,
+            reply_topic=reply_topic,
+            id=identity,
+            cause=RefusalCause.VALUE,
         )
 
 
 def _command(
-    point: Point, value: Value, fields: Mapping[str, Any], reply_topic: bytes | None
+    point: Point, value: Value, fields: Mapping[str, Any], reply_topic: bytes | None, action: Action = SET
 ) -> ParsedCommand:
     return ParsedCommand(
         device=point.device,
         tag=point.tag,
         value=value,
         id=fields.get("id"),
-        issued_ns=_issued_ns(fields),
-        ttl_ns=_ttl_ns(fields),
+        issued_ns=issued_ns(fields),
+        ttl_ns=duration_ns(fields, "ttl"),
+        action=action,
         reply_topic=reply_topic,
     )
 
@@ -323,71 +350,28 @@ def compile_command_rule(
 
 
 def build_reply(result: CommandResult, *, now_ns: int) -> bytes:
-    """Encode a command reply as `{"id", "outcome", "reason", "v", "t"}`, in this order.
+    """Encode a command reply as `{"id", "outcome", "reason", "v", "values", "t"}`, in this order.
 
-    `reason` and `v` are omitted if absent, and `t` is in ms.
+    `reason`, `v` and `values` are omitted if absent, and `t` is in ms.
     """
-    reply: dict[str, Value] = {"id": result.id, "outcome": result.outcome.value}
+    reply = _add_outcome({"id": result.id}, result)
+    if result.parts:
+        reply["values"] = [_add_outcome({"target": part.target}, part.result) for part in result.parts]
+    reply["t"] = now_ns // 1_000_000
+    return encode(reply)
+
+
+def _add_outcome(reply: dict[str, Any], result: CommandResult) -> dict[str, Any]:
+    reply["outcome"] = result.outcome.value
     if result.reason:
         reply["reason"] = result.reason
     value = sanitise(result.value, 0)[0]
     if value is not None:
         reply["v"] = value
-    reply["t"] = now_ns // 1_000_000
-    return encode(reply)
-
-
-def _check_names(fields: Mapping[Any, Any]) -> None:
-    for name in fields:
-        if name not in NAMES:
-            near = did_you_mean(name, NAMES) if isinstance(name, str) else ""
-            raise InvalidPayloadError(
-                f"found {describe_input(name)}, expected one of {', '.join(NAMES)}{near}"
-            )
-    if "v" not in fields:
-        raise InvalidPayloadError('found no "v", expected the value to set as "v"')
+    return reply
 
 
 def _longest_suffix(text: str, names: Iterable[str]) -> str:
     """Return the longest name that is a suffix of `text` at a word boundary, or an empty string."""
     ends = [name for name in names if text.endswith(name) and not text.removesuffix(name)[-1:].isalnum()]
     return max(ends, key=len, default="")
-
-
-def command_id(fields: Mapping[str, Any]) -> str | None:
-    """Return the id of a decoded command, or None. Raises `InvalidPayloadError`."""
-    if "id" not in fields:
-        return None
-    identity = fields["id"]
-    if (
-        not isinstance(identity, str)
-        or not 0 < len(identity) <= ID_CHARACTERS_MAX
-        or not identity.isprintable()
-    ):
-        actual = describe_input(identity)
-        raise InvalidPayloadError(
-            f'found id {actual}, expected printable text of 1 to {ID_CHARACTERS_MAX} characters as "id"'
-        )
-    return identity
-
-
-def _issued_ns(fields: Mapping[str, Any]) -> int | None:
-    if "t" not in fields:
-        return None
-    time = fields["t"]
-    if isinstance(time, bool) or not isinstance(time, int | float) or not 0 <= time < 2**63 / 1e6:
-        raise InvalidPayloadError(
-            f"found t {describe_input(time)}, expected milliseconds since 1970-01-01 UTC"
-        )
-    return time * 1_000_000 if isinstance(time, int) else round(time * 1e6)
-
-
-def _ttl_ns(fields: Mapping[str, Any]) -> int | None:
-    if "ttl" not in fields:
-        return None
-    ttl = fields["ttl"]
-    if isinstance(ttl, bool) or not isinstance(ttl, int | float) or not 0 < ttl <= TTL_SECONDS_MAX:
-        raise InvalidPayloadError(
-            f"found ttl {describe_input(ttl)}, expected more than 0 and at most {TTL_SECONDS_MAX} seconds"
-        )
-    return round(ttl * 1_000_000_000)

@@ -6,10 +6,14 @@ import base64
 import binascii
 import json
 import math
-from typing import Any, Final, NoReturn
+import re
+from collections.abc import Callable
+from typing import Any, Final, NoReturn, TypeAlias
 
+from gateway.core.command import Operation
 from gateway.core.formatting import truncate
 from gateway.core.point import Point, Value, ValueType
+from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
 from gateway.pipeline.translate.errors import did_you_mean
 
 INTEGER_MIN: Final = -(2**63)  # the range that the journal and payloads represent exactly
@@ -23,6 +27,27 @@ EXPECTED: Final = {
     ValueType.BYTES: "base64 text in quotes",
     ValueType.STRUCTURE: "an array or an object",
 }
+_EXPECTED_OF_KIND: Final = {
+    PointKind.DOUBLE: "off (1) or on (2)",
+    PointKind.STEP: "lower (1) or raise (2)",
+}
+_RAISE, _LOWER = STEP_CODES[Operation.RAISE], STEP_CODES[Operation.LOWER]
+# Each vocabulary is used only if no label of the point gives one of its words another meaning.
+_VOCABULARIES: Final[dict[PointKind, tuple[dict[str, int], ...]]] = {
+    PointKind.SWITCH: ({"on": True, "off": False}, {"true": True, "false": False}),
+    PointKind.DOUBLE: ({"on": DOUBLE_ON, "off": DOUBLE_OFF, "true": DOUBLE_ON, "false": DOUBLE_OFF},),
+    PointKind.STEP: ({"raise": _RAISE, "higher": _RAISE, "lower": _LOWER},),
+}
+_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")  # RFC 8259 §6
+_SCALARS: Final = frozenset({ValueType.BOOL, ValueType.INT, ValueType.FLOAT})
+
+KindOf: TypeAlias = Callable[[Point], PointKind]
+"""Returns the meaning of a point's commands: `PointTraits.command_kind`."""
+
+
+def kind_of_type(point: Point) -> PointKind:
+    """Return the kind of a point of which only the type is known."""
+    return PointKind.of_type(point.type)
 
 
 class InvalidPayloadError(ValueError):
@@ -54,17 +79,21 @@ def parse_json(payload: bytes) -> Any:
         ) from None
 
 
-def value_from_json(point: Point, decoded: Any) -> Value:
-    """Convert a decoded payload to a point's value. Raises `InvalidPayloadError`.
+def value_from_json(point: Point, decoded: Any, command_kind: PointKind | None = None) -> Value:
+    """Convert a decoded payload from any source to a point's value. Raises `InvalidPayloadError`.
 
-    Accepts what `publish` writes, enum and flag labels, and 0 or 1 for booleans. A number with a zero
-    fraction counts as an integer.
+    Accepts what `publish` writes, enum and flag labels, numbers as text, 0 or 1 for booleans, and the words
+    for `command_kind`, such as on and raise. A number with a zero fraction counts as an integer.
     """
+    kind = point.type
+    if isinstance(decoded, bool) and command_kind is PointKind.DOUBLE and kind is ValueType.INT:
+        decoded = "true" if decoded else "false"
+    if isinstance(decoded, str) and kind in _SCALARS:
+        decoded = _read_spelling(point, decoded, command_kind)
     if isinstance(decoded, str) and point.labels:
         return _value_of_label(point, decoded)
     if isinstance(decoded, str) and point.flags:
         return _mask_of_flags(point, decoded)
-    kind = point.type
     if kind is ValueType.STRUCTURE:
         return _structure(decoded)
     if kind is ValueType.BOOL and (
@@ -85,10 +114,26 @@ def value_from_json(point: Point, decoded: Any) -> Value:
             return _to_integer(decoded)
         if kind is ValueType.FLOAT:
             return _finite(decoded)
-    raise InvalidPayloadError(f"found {describe_input(decoded)}, expected {_describe_expected(point)}")
+    raise InvalidPayloadError(
+        f"found {describe_input(decoded)}, expected {_describe_expected(point, command_kind)}"
+    )
 
 
-def value_from_text(point: Point, payload: bytes) -> Value:
+def _read_spelling(point: Point, text: str, command_kind: PointKind | None) -> Any:
+    """Return the number or bool that a text unambiguously spells, or else the text. Labels stay text."""
+    names = [name for _, name in (*point.labels, *point.flags)]
+    if text in names:
+        return text
+    if _NUMBER.fullmatch(text):  # among labels such as "9600", "4800" is more likely a wrong label
+        return text if any(map(_NUMBER.fullmatch, names)) else parse_json(text.encode())
+    kind = command_kind if command_kind and point.type is not ValueType.BOOL else kind_of_type(point)
+    for words in _VOCABULARIES.get(kind, ()):
+        if text.lower() in words and all(words.get(name.lower(), raw) == raw for raw, name in point.labels):
+            return words[text.lower()] if point.type is ValueType.BOOL else int(words[text.lower()])
+    return text
+
+
+def value_from_text(point: Point, payload: bytes, command_kind: PointKind | None = None) -> Value:
     """Convert a `raw` payload, in the text form that `raw` publishes, to a point's value.
 
     Raises `InvalidPayloadError`.
@@ -116,13 +161,15 @@ def value_from_text(point: Point, payload: bytes) -> Value:
     # A label such as "2" may stand for 1. `raw` publishes numbers, so a number takes precedence over a label.
     if not is_value and any(text == label for _, label in point.labels):
         return _value_of_label(point, text)
+    if not isinstance(decoded, int | float):
+        decoded = _read_spelling(point, text, command_kind)
     if point.flags and not isinstance(decoded, int | float):
         return _mask_of_flags(point, text)
     if not isinstance(decoded, bool | int | float):
         raise InvalidPayloadError(
-            f"found {quote_input(text)}, expected {_describe_expected(point).replace(' in quotes', '')}"
+            f"found {quote_input(text)}, expected {_describe_expected(point, command_kind)}"
         )
-    return value_from_json(point, decoded)
+    return value_from_json(point, decoded, command_kind)
 
 
 def quote_input(text: str) -> str:
@@ -209,7 +256,9 @@ def _encodable(text: str) -> str:
     return text
 
 
-def _describe_expected(point: Point) -> str:
+def _describe_expected(point: Point, command_kind: PointKind | None = None) -> str:
+    if command_kind in _EXPECTED_OF_KIND and point.type is ValueType.INT and not point.labels:
+        return _EXPECTED_OF_KIND[command_kind]
     if point.flags:
         texts = ", ".join(repr(text) for _, text in point.flags)
         return f"flag labels ({texts}) joined by ', ', or {EXPECTED[point.type]}"

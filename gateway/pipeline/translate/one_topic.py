@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Any, Final
 
+from gateway.core.command import RefusalCause
 from gateway.core.command_topics import DIRECT_METHODS, REQUEST, is_direct_method, request_pattern
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Point
@@ -19,10 +21,17 @@ from gateway.pipeline.translate.command import (
     ParsedCommand,
     RejectedCommand,
     command_from_fields,
-    command_id,
 )
+from gateway.pipeline.translate.command_fields import command_id, pop_name
+from gateway.pipeline.translate.command_group import ParsedMessage, group_from_fields
 from gateway.pipeline.translate.command_payload import PARSERS
-from gateway.pipeline.translate.command_value import InvalidPayloadError, describe_input, quote_input
+from gateway.pipeline.translate.command_value import (
+    InvalidPayloadError,
+    KindOf,
+    describe_input,
+    kind_of_type,
+    quote_input,
+)
 from gateway.pipeline.translate.errors import RuleError, did_you_mean
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match
@@ -70,13 +79,13 @@ class OneTopicMap:
         topic = self._topic.encode()
         return ((topic, point.name) for tags in self._points.values() for point in tags.values())
 
-    def parse(self, topic: bytes, payload: bytes) -> ParsedCommand | RejectedCommand:
+    def parse(self, topic: bytes, payload: bytes, kind_of: KindOf = kind_of_type) -> ParsedMessage:
         """Parse a message. Never raises, whatever the input."""
         text = topic.decode(errors="replace")
         match = self._pattern.fullmatch(text)
         if match is None:
             reason = f"no device of this gateway has the topic {quote_input(text)}"
-            return RejectedCommand(reason=reason, target=text, status=NO_ROUTE)
+            return RejectedCommand(reason=reason, target=text, status=NO_ROUTE, is_stray=True)
         request = match.groupdict().get("request", "")
         if len(request) > REQUEST_CHARACTERS_MAX or not request.isprintable() or set(request) & {"+", "#"}:
             expected = f"at most {REQUEST_CHARACTERS_MAX} characters that are valid in a topic"
@@ -89,10 +98,15 @@ class OneTopicMap:
                 raise _UnknownMethodError(match["method"], self._direct_method)
             fields = self._decode(payload)
             if "outcome" in fields:  # responding to a response could start an endless exchange
-                return RejectedCommand(reason="found a response, expected a command", target=self._topic)
+                return RejectedCommand(
+                    reason="found a response, expected a command", target=self._topic, is_stray=True
+                )
             fields = self._parameters(fields)
             identity = command_id(fields)
-            device, tag = _pop_name(fields, "device"), _pop_name(fields, "tag")
+            if "values" in fields:
+                parse_value = partial(self._parse_value, kind_of, reply_topic)
+                return group_from_fields(fields, parse_value, reply_topic=reply_topic)
+            device, tag = pop_name(fields, "device", _EXAMPLE), pop_name(fields, "tag", _EXAMPLE)
         except InvalidPayloadError as error:
             return RejectedCommand(
                 reason=str(error),
@@ -101,9 +115,15 @@ class OneTopicMap:
                 id=identity,
                 status=_NOT_IMPLEMENTED if isinstance(error, _UnknownMethodError) else 400,
             )
+        return self._parse_value(kind_of, reply_topic, device, tag, fields)
+
+    def _parse_value(
+        self, kind_of: KindOf, reply_topic: bytes | None, device: str, tag: str, fields: Mapping[Any, Any]
+    ) -> ParsedCommand | RejectedCommand:
         tags = self._points.get(device, {})
         if tag in tags:
-            return command_from_fields(tags[tag], fields, reply_topic=reply_topic)
+            return command_from_fields(tags[tag], fields, kind=kind_of(tags[tag]), reply_topic=reply_topic)
+        is_stray = not tags and not self._is_only_receiver
         if tags:
             reason = f"{device} has no tag {quote_input(tag)} that accepts commands{did_you_mean(tag, tags)}"
         else:
@@ -111,8 +131,10 @@ class OneTopicMap:
         return RejectedCommand(
             reason=reason,
             target=f"{device}/{tag}",
-            reply_topic=reply_topic if tags or self._is_only_receiver else None,
-            id=identity,
+            reply_topic=None if is_stray else reply_topic,
+            id=fields.get("id"),
+            cause=RefusalCause.NOT_WRITABLE,
+            is_stray=is_stray,
             status=_NOT_FOUND,
         )
 
@@ -150,15 +172,6 @@ class _UnknownMethodError(InvalidPayloadError):
 def with_status(reply_topic: bytes, status: int) -> bytes:
     """Insert the status into the response topic of a direct method."""
     return b"%b%d/%b" % (METHOD_RESPONSES, status, reply_topic.removeprefix(METHOD_RESPONSES))
-
-
-def _pop_name(fields: dict[Any, Any], key: str) -> str:
-    if key not in fields:
-        raise InvalidPayloadError(f'found no "{key}", expected an object such as {_EXAMPLE}')
-    name = fields.pop(key)
-    if not isinstance(name, str) or not 0 < len(name) <= 256 or not name.isprintable():
-        raise InvalidPayloadError(f"{key}: found {describe_input(name)}, expected the name of a {key}")
-    return name
 
 
 def _points_by_name(rule: CommandSpec, layouts: IndexedLayouts) -> Mapping[str, Mapping[str, Point]]:

@@ -14,10 +14,11 @@ from gateway.core.point import Layout
 from gateway.pipeline.translate.command import (
     CommandMap,
     CommandSpec,
-    ParsedCommand,
     RejectedCommand,
     compile_command_rule,
 )
+from gateway.pipeline.translate.command_group import ParsedMessage
+from gateway.pipeline.translate.command_value import KindOf, kind_of_type
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match, check_match
@@ -51,13 +52,13 @@ class Translator:
         plan = self.plan(batch.layout)
         return [] if plan is None else plan.messages(batch, historical=historical)
 
-    def backward(self, topic: bytes, payload: bytes) -> ParsedCommand | RejectedCommand:
+    def backward(self, topic: bytes, payload: bytes, kind_of: KindOf = kind_of_type) -> ParsedMessage:
         """Parse a message as a command, or return the reason for rejecting it. Never raises."""
         if self.commands is None:
             return RejectedCommand(
                 reason="commands are not configured", target=topic.decode(errors="replace")
             )
-        return self.commands.parse(topic, payload)
+        return self.commands.parse(topic, payload, kind_of)
 
     @property
     def filters(self) -> tuple[str, ...]:

@@ -226,6 +226,18 @@ class JournalStatus(msgspec.Struct, frozen=True, kw_only=True):
     history: HistoryStatus | None = None  # null if no history is configured
 
 
+class FailedCommand(msgspec.Struct, frozen=True, kw_only=True):
+    """The latest of the commands that failed with the same tag, issuer and cause."""
+
+    time: str
+    tag: str  # `device/tag`, or the topic if the message named no tag
+    issuer: str
+    request: str  # the value or operation, as text; empty if the message could not be parsed
+    outcome: str  # rejected, expired or unknown
+    reason: str
+    count: int = 1
+
+
 class CommandCounts(msgspec.Struct, frozen=True, kw_only=True):
     """Command counts by outcome. `last` is a one-line description of the latest command."""
 
@@ -236,6 +248,7 @@ class CommandCounts(msgspec.Struct, frozen=True, kw_only=True):
     expired_total: int = 0
     unknown_total: int = 0
     last: str = ""
+    failures: tuple[FailedCommand, ...] = ()  # of the last 24 hours, newest first
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):

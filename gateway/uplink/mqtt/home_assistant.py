@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from gateway.config.publish import Publish
 from gateway.config.site import Site
 from gateway.core.point import Layout
-from gateway.pipeline.commands.dispatcher import command_spec
+from gateway.pipeline.commands.rules import command_spec
 from gateway.pipeline.plan.rules import map_input_of
 from gateway.pipeline.plan.subscriptions import rule_subscription
 from gateway.pipeline.translate.home_assistant import DiscoverySettings, Entity, discovery

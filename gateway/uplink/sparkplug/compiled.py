@@ -83,7 +83,7 @@ class CompiledSparkplug:
             ports.state / STATE_SUBDIR / name, filesystem=ports.filesystem, run_in_thread=ports.run_in_thread
         )
         commands = MetricCommands(name, commands=ports.commands, launch=ports.launch)
-        plant = GatewayPlant(ports)
+        plant = GatewayPlant(ports, commands.node_metrics)
 
         def changed(feed: UplinkFeed) -> None:
             commands.set_rules(feed.site, feed.layouts)
@@ -100,6 +100,7 @@ class CompiledSparkplug:
                 primary_host=model.primary_host,
                 layouts={},
                 uses_aliases=model.aliases,
+                kind_of=commands.kind_of,
                 host_version=model.host_version,
             ),
             number=number.consume,
@@ -111,6 +112,7 @@ class CompiledSparkplug:
                 launch=ports.launch,
             ),
             on_command=commands.on_command,
+            failed_commands=lambda: commands.failures,
             in_flight_max=model.max_in_flight,
             packet_bytes_max=model.max_packet_bytes or PACKET_BYTES_MAX,
             hold_ns=0 if model.primary_host is None else model.host_silence_ns,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import chain, repeat
 from typing import Final, Protocol
 
@@ -55,7 +55,8 @@ class Plant(Protocol):
 class GatewayPlant:
     """Implements `Plant` for one uplink of a running gateway."""
 
-    def __init__(self, ports: UplinkPorts) -> None:
+    def __init__(self, ports: UplinkPorts, command_metrics: Callable[[], NodeMetrics] = dict) -> None:
+        self._command_metrics: Final = command_metrics
         self._ports: Final = ports
         self._feed: UplinkFeed
         self._layouts: dict[str, list[Layout]] = {}  # by device
@@ -131,7 +132,7 @@ class GatewayPlant:
         return spec is not None and layout.index.keys().isdisjoint(spec.as_read().tags)
 
     def node_metrics(self) -> NodeMetrics:
-        """Return the node's metrics: the gateway's identity and its delivery progress."""
+        """Return the node's metrics: the gateway's identity, delivery progress and failed commands."""
         status = self._ports.status()
         return {
             "Gateway/Name": status["gateway"],
@@ -141,4 +142,5 @@ class GatewayPlant:
             "Gateway/Committed": "{}/{}".format(*status["committed"]),
             "Gateway/Delivered": "{}/{}".format(*status["delivered"]),
             "Gateway/Backlog": sum(box.backlog for box in chain.from_iterable(self._feed.lanes)),
+            **self._command_metrics(),
         }

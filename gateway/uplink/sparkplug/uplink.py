@@ -81,7 +81,7 @@ class SparkplugUplink:
         number: Callable[[], int],
         plant: Plant,
         store: DeadDeviceStore | None = None,
-        on_command: Callable[[MetricRequest, Message], None],
+        on_command: Callable[[Sequence[MetricRequest], Message], None],
         in_flight_max: int,
         packet_bytes_max: int,
         hold_ns: int = 0,
@@ -93,6 +93,7 @@ class SparkplugUplink:
         needs_echo: bool = False,
         echo_history: EchoHistory | None = None,
         broker: Callable[[], str] = str,
+        failed_commands: Callable[[], int] = int,
     ) -> None:
         """Initialise the uplink.
 
@@ -103,7 +104,7 @@ class SparkplugUplink:
 
         With `needs_echo`, a record counts as delivered only once the broker has echoed its messages.
         Otherwise only births are checked, if there is an `echo_history`. `broker()` returns the current
-        broker.
+        broker. When `failed_commands()` changes, the node's metrics are published without the usual delay.
         """
         self.name: Final = name
         self.endpoint: Final = endpoint
@@ -116,6 +117,8 @@ class SparkplugUplink:
         self._clock = clock
         self._number = number
         self._on_command = on_command
+        self._failed_commands = failed_commands
+        self._published_failures = 0
         self._has_more_brokers = has_more_brokers
         self._password = password
         self._broker = broker
@@ -374,6 +377,7 @@ class SparkplugUplink:
                 )
         except PoisonInputError as error:
             events = [RejectedMetric("", str(error))]
+        requests = []
         for event in events:
             if isinstance(event, HostOffline):
                 self._on_host_offline()
@@ -381,7 +385,9 @@ class SparkplugUplink:
                 _log.info("Sparkplug message ignored", extra={"topic": event.topic, "reason": event.reason})
             else:
                 self.counters.commands += 1
-                self._on_command(event, message)
+                requests.append(event)
+        if requests:
+            self._on_command(requests, message)
         self.session.acknowledge(message)
 
     def _on_host_offline(self) -> None:
@@ -457,7 +463,10 @@ class SparkplugUplink:
             if self._store is not None:
                 self._store.save(self._publisher.dead, self._publisher.deferred, now_ns)
             self._checks += 1
-            if self._checks % NODE_DATA_EVERY_CHECKS == 0 and (message := self._publisher.node_data()):
+            failures = self._failed_commands()
+            is_due = self._checks % NODE_DATA_EVERY_CHECKS == 0 or failures != self._published_failures
+            self._published_failures = failures
+            if is_due and (message := self._publisher.node_data()):
                 self._sender.out.append((message, None))
         if self._has_more_brokers and self.node.waiting_reason:
             self._checks_without_host += 1

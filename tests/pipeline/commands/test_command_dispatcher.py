@@ -8,11 +8,12 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
-from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.command import CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.role import Role
 from gateway.pipeline.commands.checks import Rejection, rejection
 from gateway.pipeline.commands.dispatcher import IN_FLIGHT_MAX, IN_FLIGHT_WITH_REJECTED_MAX, CommandDispatcher
-from gateway.pipeline.commands.gatekeeper import Progress
+from gateway.pipeline.commands.execution import Progress
+from gateway.pipeline.commands.rules import CompiledRule
 from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
 from tests.virtual_time import run
 
@@ -26,7 +27,9 @@ class Gate:
     async def reject(self, rejection: RejectedCommand, *, issuer: str) -> CommandResult:
         await asyncio.sleep(0)  # simulates the disk write
         self.refused.append(rejection)
-        return CommandResult(id=rejection.id or "", outcome=Outcome.REJECTED, reason=rejection.reason)
+        return CommandResult(
+            id=rejection.id or "", outcome=Outcome.REJECTED, reason=rejection.reason, cause=rejection.cause
+        )
 
     async def execute_parsed(self, parsed: ParsedCommand, *_rest: object, **_more: object) -> CommandResult:
         await asyncio.sleep(0)
@@ -44,7 +47,7 @@ def test_excess_commands_are_rejected_and_audited_and_a_flood_is_counted() -> No
         hold=lambda: None,
         release=lambda: None,
     )
-    rule = mock.MagicMock()
+    rule = CompiledRule(mock.MagicMock(), mock.MagicMock(), Policy())
     parsed = ParsedCommand(
         device="d", tag="t", value=1, id="a", issued_ns=None, ttl_ns=None, reply_topic=b"ack"
     )

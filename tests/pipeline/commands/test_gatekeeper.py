@@ -188,7 +188,7 @@ def test_a_slow_disk_lets_a_command_expire_before_it_is_sent() -> None:
         work()
         site.clock.now_ns += 6 * SECOND
 
-    site.gatekeeper._run_in_thread = slow
+    site.gatekeeper._ledger._run_in_thread = slow
     assert site.do(site.command()).outcome is Outcome.EXPIRED
     assert site.route.seen == []
     assert site.progress == []
@@ -208,7 +208,7 @@ def test_inhibit_names_its_author_even_if_set_during_the_audit_write() -> None:
         work()
         inhibited["p1/sp"] = "p1/sp is inhibited by bert"
 
-    site.gatekeeper._run_in_thread = slow_disk
+    site.gatekeeper._ledger._run_in_thread = slow_disk
     result = site.do(site.command(id="c"))
     assert (result.outcome, result.reason) == (Outcome.REJECTED, "p1/sp is inhibited by bert")
     assert [command.tag for command in site.route.seen] == ["level"]
@@ -402,7 +402,7 @@ def test_malformed_command_is_audited() -> None:
 
 def test_oldest_ids_are_evicted_but_never_one_in_flight() -> None:
     site = Site()
-    site.gatekeeper._accepted.limit = 3
+    site.gatekeeper._ledger._accepted.limit = 3
     for number in range(5):
         site.do(site.command(id=str(number)))
     site.do(site.command(id="4"))

@@ -19,7 +19,12 @@ from gateway.client.sparkplug.wire.payload import (
 )
 from gateway.client.sparkplug.wire.protobuf import Malformed
 from gateway.core.point import Point, Value, ValueType
-from gateway.pipeline.translate.command_value import InvalidPayloadError, parse_json
+from gateway.pipeline.translate.command_value import (
+    InvalidPayloadError,
+    KindOf,
+    kind_of_type,
+    value_from_json,
+)
 
 REBIRTH: Final = "Node Control/Rebirth"
 # Limit (Sparkplug): Metrics in one command.
@@ -46,6 +51,7 @@ class RejectedMetric(msgspec.Struct, frozen=True):
 
     metric: str  # name or alias; empty if the whole command is invalid
     reason: str
+    target: str = ""  # `device/tag`, if only the value is invalid
 
 
 class HostState(msgspec.Struct, frozen=True):
@@ -67,12 +73,13 @@ def read_commands(
     payload: bytes,
     find: Callable[[Metric], Point | str],
     datatype: Callable[[Point], DataType] = lambda point: DATATYPES[point.type],
+    kind_of: KindOf = kind_of_type,
 ) -> list[MetricCommand | RejectedMetric]:
     """Parse the metrics of an NCMD or DCMD, in order. Never raises.
 
     `find(metric)` returns the addressed point or an error message. `datatype(point)` returns the datatype
-    from its birth, which applies if the metric has none. The value may have any type that the point can hold
-    without loss: integers of any width, also for a floating-point point, and any text type.
+    from its birth, which applies if the metric has none. The value may have any type and spelling that
+    `value_from_json` accepts, if the point can hold it without loss.
     """
     if len(payload) > PAYLOAD_BYTES_MAX:
         return [RejectedMetric("", f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")]
@@ -83,7 +90,9 @@ def read_commands(
     if not 0 < len(message.metrics) <= METRICS_MAX:
         reason = f"found {len(message.metrics)} metrics, expected 1 to {METRICS_MAX} in a command"
         return [RejectedMetric("", reason)]
-    return [_command(metric, find(metric), message.timestamp, datatype) for metric in message.metrics]
+    return [
+        _command(metric, find(metric), message.timestamp, datatype, kind_of) for metric in message.metrics
+    ]
 
 
 def read_state(payload: bytes) -> HostState | str:
@@ -103,7 +112,11 @@ def read_state(payload: bytes) -> HostState | str:
 
 
 def _command(
-    metric: Metric, point: Point | str, sent_ms: int | None, datatype: Callable[[Point], DataType]
+    metric: Metric,
+    point: Point | str,
+    sent_ms: int | None,
+    datatype: Callable[[Point], DataType],
+    kind_of: KindOf,
 ) -> MetricCommand | RejectedMetric:
     name = metric.name if metric.name is not None else str(metric.alias)
     if isinstance(point, str):
@@ -112,44 +125,24 @@ def _command(
         metric_value = value_of(metric, datatype(point))
     except Malformed as error:
         return RejectedMetric(name, str(error))
-    value = _convert(point.type, metric_value)
-    if value is None:
+    if not _is_convertible(point.type, metric_value):
         type_name = "no value" if metric_value is None else type(metric_value).__name__
         kind = metric.datatype if metric.datatype is not None else datatype(point)
         # A null value is accepted with any datatype, also an unknown one.
         kind_name = next((member.name for member in DataType if member == kind), f"datatype {kind}")
         reason = f"found {type_name} ({kind_name}), expected {point.type.value}"
-        return RejectedMetric(name, reason)
+        return RejectedMetric(name, reason, point.name)
+    try:
+        value = value_from_json(point, metric_value, kind_of(point))
+    except InvalidPayloadError as error:
+        return RejectedMetric(name, str(error), point.name)
     issued_ms = metric.timestamp if metric.timestamp is not None else sent_ms
     return MetricCommand(point.device, point.tag, value, issued_ms)
 
 
-def _convert(kind: ValueType, metric_value: MetricValue) -> Value:
-    """Convert a metric value to a point's type. Return None if that is impossible."""
+def _is_convertible(kind: ValueType, metric_value: MetricValue) -> bool:
     if metric_value is None or isinstance(metric_value, DataSet | Template):
-        return None
-    if kind is ValueType.FLOAT and isinstance(metric_value, int) and not isinstance(metric_value, bool):
-        return float(metric_value) if abs(metric_value) <= 1 << 53 else None
-    if kind is ValueType.STRUCTURE:
-        return _structure(metric_value)
-    is_of_kind = isinstance(metric_value, _PYTHON[kind]) and isinstance(metric_value, bool) == (
-        kind is ValueType.BOOL
-    )
-    return metric_value if is_of_kind else None
-
-
-def _structure(metric_value: MetricValue) -> Value:
-    try:
-        parsed = parse_json(metric_value.encode()) if isinstance(metric_value, str) else None
-    except InvalidPayloadError:
-        return None
-    return parsed if isinstance(parsed, list | dict) else None
-
-
-_PYTHON: Final[dict[ValueType, type]] = {
-    ValueType.BOOL: bool,
-    ValueType.INT: int,
-    ValueType.FLOAT: float,
-    ValueType.STRING: str,
-    ValueType.BYTES: bytes,
-}
+        return False
+    if kind is ValueType.FLOAT and isinstance(metric_value, int):
+        return abs(metric_value) <= 1 << 53
+    return kind is not ValueType.BYTES or isinstance(metric_value, bytes)  # a text need not be base64

@@ -27,6 +27,7 @@ from gateway.client.sparkplug.wire.topics import Address, HostVersion, MessageTy
 from gateway.core.batch import Batch
 from gateway.core.errors import LocalProtocolError
 from gateway.core.point import Layout, Point
+from gateway.pipeline.translate.command_value import KindOf, kind_of_type
 
 SEQUENCE_MODULUS: Final = 256  # seq and bdSeq run from 0 to 255 (tck-id-payloads-sequence-num-incrementing)
 REBIRTH_EVERY_NS: Final = 1_000_000_000  # minimum interval between rebirths; not a Sparkplug limit
@@ -73,12 +74,14 @@ class EdgeNode:
         layouts: Mapping[Layout, Sequence[int]],
         uses_aliases: bool = True,
         host_version: HostVersion = "3.0",
+        kind_of: KindOf = kind_of_type,
     ) -> None:
         """`layouts` maps layouts to their metric columns. Raises `LocalProtocolError` for an invalid name."""
         self.address: Final = address
         self.primary_host: Final = primary_host
         for name in (address.group, address.node, *([primary_host] if primary_host else ())):
             _check_name(name)
+        self._kind_of: Final = kind_of
         self._uses_aliases: Final = uses_aliases
         self._host_version: Final = host_version
         self._state_topic: Final = None if primary_host is None else state_topic(primary_host, host_version)
@@ -297,7 +300,11 @@ class EdgeNode:
                 RejectedMetric("", f"found a command before the DBIRTH of {device}, expected it afterwards")
             ]
         catalogue = self._catalogue
-        return list(read_commands(payload, lambda metric: catalogue.find(device, metric), catalogue.datatype))
+        return list(
+            read_commands(
+                payload, lambda metric: catalogue.find(device, metric), catalogue.datatype, self._kind_of
+            )
+        )
 
     def deadline_ns(self) -> int | None:
         """Return when `on_deadline` is due, or None."""

@@ -1,0 +1,213 @@
+"""Builds commands, and decides from the current state whether they may be executed."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import msgspec
+
+from gateway.core.abilities import implements
+from gateway.core.clock import Clock
+from gateway.core.command import (
+    Action,
+    Arrival,
+    Command,
+    Operation,
+    Outcome,
+    Policy,
+    RefusalCause,
+)
+from gateway.core.conversion import step_operation
+from gateway.core.point_kind import PointKind
+from gateway.core.ports import CommandTarget, ValidatingTarget
+from gateway.pipeline.commands.checks import (
+    Queue,
+    Rejection,
+    Writable,
+    check_age,
+    check_arrival,
+    check_rounding,
+    check_target,
+    effective_ttl_ns,
+    rejection,
+    seconds,
+)
+from gateway.pipeline.commands.point_queue import PointQueues, QueueEntry
+from gateway.pipeline.commands.selections import Selections
+from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
+
+log = logging.getLogger("gateway.flow.gatekeeper")
+
+DEADLINE_NS: Final = 10_000_000_000  # for a command whose issuer and rule set no time to live
+
+
+class Admission:
+    """The points, their queues and selections, and the checks that depend on them."""
+
+    def __init__(
+        self,
+        *,
+        clock: Clock,
+        selections: Selections,
+        offline_reason: Callable[[str], str],
+        inhibition: Callable[[str], str],
+    ) -> None:
+        """`offline_reason(device)` and `inhibition(target)` return "" if commands may be sent."""
+        self._clock: Final = clock
+        self._selections: Final = selections
+        self._offline_reason: Final = offline_reason
+        self.inhibition: Final = inhibition
+        self._last_ns: dict[str, int] = {}  # by target: when the last command was accepted
+        self._ids_made = 0
+        self._started_ns: Final = clock.wall_ns()
+        self.points: Mapping[str, Writable] = {}
+        self.queues: Final = PointQueues()
+
+    def use_points(self, points: Mapping[str, Writable]) -> None:
+        """Replace the points, keyed by name."""
+        self.points = points
+        self._last_ns = {name: last for name, last in self._last_ns.items() if name in points}
+
+    def new_id(self) -> str:
+        """Return a unique id for a command that has none."""
+        self._ids_made += 1
+        return f"gw-{self._started_ns:x}-{self._ids_made}"
+
+    def command(self, parsed: ParsedCommand, *, issuer: str, policy: Policy, selection: str = "") -> Command:
+        """Build a `Command` from a parsed message, generating an id if it has none."""
+        ttl_ns = effective_ttl_ns(policy, parsed.ttl_ns)
+        return Command(
+            id=parsed.id or self.new_id(),
+            device=parsed.device,
+            tag=parsed.tag,
+            value=parsed.value,
+            issuer=issuer,
+            issued_ns=parsed.issued_ns,
+            received_ns=self._clock.wall_ns(),
+            deadline_monotonic_ns=self._clock.monotonic_ns() + (DEADLINE_NS if ttl_ns is None else ttl_ns),
+            selection=selection,
+            action=self._action(parsed),
+        )
+
+    def _action(self, parsed: ParsedCommand) -> Action:
+        """Return the requested action. For a step position, the values 1 and 2 stand for operations."""
+        if parsed.action.operation is Operation.SET and type(parsed.value) is int:
+            writable = self.points.get(f"{parsed.device}/{parsed.tag}")
+            if writable is not None and writable.command_kind is PointKind.STEP:
+                return Action(step_operation(parsed.value) or Operation.SET)
+        return parsed.action
+
+    def invalid_command(self, rejected: RejectedCommand, *, issuer: str) -> Command:
+        """Build the `Command` under which an invalid request is audited."""
+        device, _, tag = rejected.target.partition("/")
+        return Command(
+            id=rejected.id or "",
+            device=device,
+            tag=tag,
+            value=rejected.value,
+            action=rejected.action,
+            issuer=issuer,
+            received_ns=self._clock.wall_ns(),
+            deadline_monotonic_ns=self._clock.monotonic_ns(),
+        )
+
+    def record_acceptance(self, command: Command) -> None:
+        """Start the point's minimum interval between commands."""
+        self._last_ns[command.target] = self._clock.monotonic_ns()
+
+    def check(
+        self,
+        command: Command,
+        arrival: Arrival,
+        policy: Policy,
+        route: CommandTarget | None = None,
+        *,
+        queue: Queue | None = None,
+    ) -> Rejection | None:
+        """Return the first reason to reject a command, or None. `queue` overrides the point's queue mode."""
+        return (
+            self.check_target_and_value(command, route)
+            or check_arrival(arrival)
+            or check_age(command, arrival, policy, self._clock)
+            or self.check_point_state(
+                command, queue or self.points[command.target].queue, has_response=arrival.has_response
+            )
+            or self.queues.check_capacity(command)
+            or self._check_deadline(command)
+            or self.check_online(command)
+        )
+
+    def check_target_and_value(self, command: Command, route: CommandTarget | None) -> Rejection | None:
+        """Check the command's target and value, which do not depend on timing."""
+        if (rejected := check_target(command, self.points)) is not None:
+            return rejected
+        try:
+            reason = route.value_objection(command) if implements(route, ValidatingTarget) else ""
+            if not reason:
+                return check_rounding(command, self.points[command.target], route)
+        except Exception as error:  # the issuer must get a result even if the driver raises
+            log.exception("driver failed to validate a value", extra={"target": command.target})
+            reason = f"the driver failed to validate the value: {type(error).__name__}: {error}"
+            return rejection(f"{command.target}: {reason}", RefusalCause.DEVICE)
+        return rejection(f"{command.target}: {reason}", RefusalCause.VALUE)
+
+    def _check_deadline(self, command: Command) -> Rejection | None:
+        late_ns = self._clock.monotonic_ns() - command.deadline_monotonic_ns
+        if late_ns <= 0:
+            return None
+        return Rejection(Outcome.EXPIRED, f"expired {seconds(late_ns)} ago", RefusalCause.AGE)
+
+    def check_online(self, command: Command) -> Rejection | None:
+        """Return a rejection if the device cannot be reached."""
+        if offline := self._offline_reason(command.device):
+            return rejection(f"{command.device} is offline: {offline}", RefusalCause.OFFLINE)
+        return None
+
+    def check_point_state(
+        self, command: Command, queue: Queue, *, has_response: bool = True
+    ) -> Rejection | None:
+        """Return a rejection if the point is inhibited, busy or selected."""
+        if reason := self.inhibition(command.target):
+            return rejection(reason, RefusalCause.INHIBITED)
+        if (rejected := self.queues.check(command, queue, has_response=has_response)) is not None:
+            return rejected
+        if (rejected := self._selections.check(command)) is not None:
+            return rejected
+        last_ns = self._last_ns.get(command.target)
+        interval_ns = self.points[command.target].interval_ns_min
+        if last_ns is not None and (since_ns := self._clock.monotonic_ns() - last_ns) < interval_ns:
+            reason = f"{seconds(since_ns)} after the last command, expected at least {seconds(interval_ns)}"
+            return rejection(f"{command.target}: {reason}", RefusalCause.BUSY)
+        return None
+
+    def with_deadline(self, command: Command, policy: Policy) -> Command:
+        """Return the command with its deadline shortened by the time since it was issued."""
+        if policy.ttl_ns is None or command.issued_ns is None or not self._clock.is_synchronised():
+            return command
+        rest_ns = policy.ttl_ns - max(self._clock.wall_ns() - command.issued_ns, 0)
+        deadline_ns = min(command.deadline_monotonic_ns, self._clock.monotonic_ns() + rest_ns)
+        return msgspec.structs.replace(command, deadline_monotonic_ns=deadline_ns)
+
+    async def wait(self, queue_entry: QueueEntry, route: CommandTarget) -> Rejection | None:
+        """Wait for the command's turn, then revalidate it, as the configuration or device state may have
+        changed.
+        """
+        command = queue_entry.command
+        within_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
+        return (
+            await self.queues.wait(queue_entry, within_ns=within_ns)
+            or self.check_target_and_value(command, route)
+            or self.check_online(command)
+        )
+
+    def recheck_after_audit(self, command: Command) -> Rejection | None:
+        """Recheck inhibition and the deadline after the audit write, which can be slow."""
+        if reason := self.inhibition(command.target):
+            return rejection(reason, RefusalCause.INHIBITED)
+        late_ns = self._clock.monotonic_ns() - command.deadline_monotonic_ns
+        if late_ns <= 0:
+            return None
+        reason = f"expired {seconds(late_ns)} before it could be sent"
+        return Rejection(Outcome.EXPIRED, reason, RefusalCause.AGE)

@@ -1,0 +1,195 @@
+"""Executes groups, which are commands with several values: checks all, then writes them in order."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from gateway.core.clock import Clock
+from gateway.core.command import (
+    Arrival,
+    Command,
+    CommandResult,
+    Outcome,
+    PartResult,
+    Policy,
+    RefusalCause,
+)
+from gateway.core.errors import StorageError
+from gateway.core.ports import CommandTarget
+from gateway.core.role import Role
+from gateway.pipeline.commands.admission import DEADLINE_NS, Admission
+from gateway.pipeline.commands.audit import (
+    NEVER_SENT,
+    Key,
+    KnownCommand,
+    encode_group_request,
+)
+from gateway.pipeline.commands.checks import (
+    Queue,
+    Rejection,
+    audit_failure,
+    check_role,
+    effective_ttl_ns,
+    rejection,
+)
+from gateway.pipeline.commands.execution import Execution, Progress, interrupted_result
+from gateway.pipeline.commands.group_result import combine, part_id
+from gateway.pipeline.commands.ledger import Ledger
+from gateway.pipeline.commands.point_queue import QueueEntry
+from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.command_group import ParsedGroup
+
+
+class _Part(msgspec.Struct, frozen=True):
+    command: Command
+    policy: Policy  # with the shorter of the rule's and the issuer's time to live
+    invalid: Rejection | None  # why the value could not be parsed, or the user may not write it
+
+
+class Groups:
+    """Executes groups at most once, like single commands.
+
+    All values enter the queues of their points when the group is accepted. A later command therefore cannot
+    overtake a value and then be undone by it, and two groups cannot wait for each other.
+    """
+
+    def __init__(self, clock: Clock, admission: Admission, ledger: Ledger, execution: Execution) -> None:
+        self._clock: Final = clock
+        self._admission: Final = admission
+        self._ledger: Final = ledger
+        self._execution: Final = execution
+
+    async def execute(
+        self,
+        group: ParsedGroup,
+        route_of: Callable[[str], CommandTarget],
+        on_progress: Progress,
+        *,
+        issuer: str,
+        arrival: Arrival,
+        policy: Policy,
+        role: Role | None = None,
+    ) -> CommandResult:
+        """Execute a group, as in `CommandService.command_all`. `policy` applies unless it has its own.
+
+        `route_of(device)` returns the current driver. `on_progress` receives ACCEPTED once the id is on disk.
+        """
+        identity = group.id or self._admission.new_id()
+        key = (issuer, identity)
+        parts = [
+            self._part(parsed, key, index, group.policies[index] if group.policies else policy, role)
+            for index, parsed in enumerate(group.parts)
+        ]
+        commands = [part.command for part in parts]
+        request = encode_group_request(commands)
+        if (earlier := self._ledger.find(key)) is not None:
+            command = msgspec.structs.replace(commands[0], id=identity, group="")
+            return await self._ledger.handle_duplicate(command, earlier, request)
+        accepted = CommandResult(id=identity, outcome=Outcome.ACCEPTED)
+        known = KnownCommand(key=key, said=request, result=accepted, values=len(parts))
+        arrival = msgspec.structs.replace(arrival, has_own_id=group.id is not None)
+        if rejections := self._check(parts, route_of, arrival):
+            known.result = self._combine(commands, rejections)
+            if not any(part.invalid for part in parts):  # a corrected message may use the same id
+                self._ledger.remember_rejected(known)
+            await self._ledger.finish_group(commands, known.result, is_accepted=False)
+            return known.result
+        self._ledger.start(known)
+        try:
+            await self._run(known, parts, route_of, on_progress)
+            await self._ledger.finish_group(commands, known.result, is_accepted=True)
+        finally:
+            self._ledger.complete(known)
+        return known.result
+
+    def _part(
+        self, parsed: ParsedCommand | RejectedCommand, key: Key, index: int, policy: Policy, role: Role | None
+    ) -> _Part:
+        issuer, group = key
+        if isinstance(parsed, ParsedCommand):
+            policy = msgspec.structs.replace(policy, ttl_ns=effective_ttl_ns(policy, parsed.ttl_ns))
+            command = self._admission.command(parsed, issuer=issuer, policy=policy)
+            invalid = check_role(command.target, role, self._admission.points)
+        else:
+            command = self._admission.invalid_command(parsed, issuer=issuer)
+            invalid = rejection(parsed.reason, parsed.cause or RefusalCause.VALUE)
+        return _Part(msgspec.structs.replace(command, id=part_id(group, index), group=group), policy, invalid)
+
+    def _check(
+        self, parts: Sequence[_Part], route_of: Callable[[str], CommandTarget], arrival: Arrival
+    ) -> dict[int, CommandResult]:
+        """Return the results of the values that must be rejected, by index."""
+        results = {}
+        for index, part in enumerate(parts):
+            command, route = part.command, route_of(part.command.device)
+            if rejected := part.invalid or self._admission.check(command, arrival, part.policy, route):
+                results[index] = rejected.result(command)
+                self._ledger.report(command, results[index])
+        return results
+
+    async def _run(
+        self,
+        known: KnownCommand,
+        parts: Sequence[_Part],
+        route_of: Callable[[str], CommandTarget],
+        on_progress: Progress,
+    ) -> None:
+        """Audit the group and write its values. Sets `known.result`, also if it is interrupted."""
+        admission, commands = self._admission, [part.command for part in parts]
+        entries = [
+            admission.queues.enter(
+                admission.with_deadline(part.command, part.policy), Queue.EVERY, is_counted=part is parts[-1]
+            )
+            for part in parts
+        ]
+        results = {0: commands[0].result(Outcome.REJECTED, NEVER_SENT)}
+        try:
+            try:
+                await self._ledger.accept_group(commands, known.result)
+            except StorageError as error:
+                results[0] = audit_failure(str(error)).result(commands[0])
+                self._ledger.report(commands[0], results[0])
+                return
+            on_progress(known.result)
+            for index, entry in enumerate(entries):
+                try:
+                    results[index] = await self._write(entry, parts[index].policy, route_of)
+                except BaseException:
+                    results[index] = interrupted_result(entry)
+                    raise
+                admission.queues.leave(entry)
+                if not results[index].outcome.is_confirmed:
+                    break
+        finally:
+            for entry in entries:
+                admission.queues.leave(entry)
+            known.result = self._combine(commands, results)
+
+    async def _write(
+        self, entry: QueueEntry, policy: Policy, route_of: Callable[[str], CommandTarget]
+    ) -> CommandResult:
+        if policy.ttl_ns is None:
+            deadline_ns = self._clock.monotonic_ns() + DEADLINE_NS
+            entry.command = msgspec.structs.replace(entry.command, deadline_monotonic_ns=deadline_ns)
+        command = entry.command
+        if (rejected := await self._admission.wait(entry, route_of(command.device))) is not None:
+            result = rejected.result(command)
+            await self._ledger.finish(command, result)
+            return result
+        entry.waits_for = ""
+        return await self._execution.run(entry, route_of(command.device), lambda _progress: None)
+
+    def _combine(self, commands: Sequence[Command], results: Mapping[int, CommandResult]) -> CommandResult:
+        """Return the group's result. Values without a result are reported as skipped."""
+        skipped = rejection("not sent, because another value failed", RefusalCause.SKIPPED)
+        parts = []
+        for index, command in enumerate(commands):
+            result = results.get(index)
+            if result is None:
+                result = skipped.result(command)
+                self._ledger.report(command, result)
+            parts.append(PartResult(command.target, result))
+        return combine(commands[0].group, parts)

@@ -1,0 +1,165 @@
+"""Records commands and their results: in the audit file, the memory of ids, counters and failures."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from gateway.core.bounded import Level
+from gateway.core.clock import Clock
+from gateway.core.command import (
+    Command,
+    CommandResult,
+    Outcome,
+)
+from gateway.core.errors import StorageError
+from gateway.core.tasks import RunInThread
+from gateway.pipeline.commands.audit import (
+    Audit,
+    AuditContents,
+    Key,
+    KnownCommand,
+    describe_request,
+)
+from gateway.pipeline.commands.failures import Failures
+from gateway.pipeline.commands.group_result import first_failure
+from gateway.pipeline.commands.memory import ACCEPTED_IDS, REJECTED_IDS, REJECTED_MAX, Memory
+
+log = logging.getLogger("gateway.flow.gatekeeper")
+
+
+class Ledger:
+    """The record of all commands. Used only from the event loop; files are written in a thread."""
+
+    def __init__(
+        self,
+        *,
+        clock: Clock,
+        audit: Audit,
+        opened: AuditContents,
+        run_in_thread: RunInThread,
+        accepted_max: int,
+        on_result: Callable[[Command, CommandResult], None],
+    ) -> None:
+        self._clock: Final = clock
+        self._audit: Final = audit
+        self._run_in_thread = run_in_thread
+        self._on_result: Final = on_result
+        self._accepted: Final = Memory(opened.taken, accepted_max)
+        self._rejected: Final = Memory(opened.refused, REJECTED_MAX)
+        # result futures of accepted, unfinished commands
+        self._result_futures: Final[dict[Key, asyncio.Future[CommandResult]]] = {}
+        self.outcomes: Final = Counter[Outcome]()
+        self.failures: Final = Failures(clock)
+
+    def levels(self) -> tuple[Level, Level]:
+        """Return the sizes and limits of the id caches."""
+        return (
+            ACCEPTED_IDS.at(len(self._accepted), self._accepted.limit, self._accepted.evicted),
+            REJECTED_IDS.at(len(self._rejected), self._rejected.limit, self._rejected.evicted),
+        )
+
+    def find(self, key: Key) -> KnownCommand | None:
+        """Return the command with this issuer and id, or None if it is not remembered."""
+        return self._accepted.get(key) or self._rejected.get(key)
+
+    def remember_rejected(self, known: KnownCommand) -> None:
+        """Remember a rejected command, so that a duplicate gets the same result."""
+        self._rejected.remember(known)
+
+    def start(self, known: KnownCommand) -> None:
+        """Remember an accepted command. Duplicates wait until `complete` is called."""
+        self._accepted.remember(known)
+        self._result_futures[known.key] = asyncio.get_running_loop().create_future()
+
+    def complete(self, known: KnownCommand) -> None:
+        """Pass `known.result`, which is now final, to the waiting duplicates."""
+        self._result_futures.pop(known.key).set_result(known.result)
+
+    async def handle_duplicate(self, command: Command, known: KnownCommand, request: bytes) -> CommandResult:
+        """Return the result of the first command with this id, or reject a different request."""
+        if request != known.said:
+            reason = f"the id was already used for {describe_request(known.said)}; expected a unique id"
+            return await self.reject(command, command.result(Outcome.REJECTED, reason))
+        result_future = self._result_futures.get(known.key)
+        return known.result if result_future is None else await asyncio.shield(result_future)
+
+    def report(self, command: Command, result: CommandResult, *, is_listed: bool = True) -> None:
+        """Notify the listeners of a final result. A failure is made visible if `is_listed`."""
+        self._on_result(command, result)
+        if is_listed and not result.outcome.is_confirmed and not command.group:  # a group fails only once
+            self.failures.record(command, result)
+
+    async def accept(self, command: Command, waits: str = "") -> None:
+        """Audit the acceptance of a command, as in `Audit.accept`. Raises `StorageError`."""
+        await self._run_in_thread(partial(self._audit.accept, command, self._clock.wall_ns(), waits))
+
+    async def accept_group(self, commands: Sequence[Command], result: CommandResult) -> None:
+        """Audit the acceptance of a command with several values. Raises `StorageError`."""
+        await self._run_in_thread(
+            partial(self._audit.record_group, commands, result, self._clock.wall_ns(), is_accepted=True)
+        )
+
+    async def finish_group(
+        self, commands: Sequence[Command], result: CommandResult, *, is_accepted: bool
+    ) -> None:
+        """Count and audit the outcome of a command with several values, and report its failure."""
+        self.outcomes.update(part.result.outcome for part in result.parts)
+        if (index := first_failure(result.parts)) is not None:
+            self.failures.record(commands[index], result)
+        now_ns = self._clock.wall_ns()
+        try:
+            await self._run_in_thread(
+                partial(self._audit.record_group, commands, result, now_ns, is_accepted=is_accepted)
+            )
+        except StorageError as error:
+            facts = _log_fields(commands[0], result, error)
+            log.error("cannot write a command's outcome to the audit file", extra=facts)
+
+    async def finish(self, command: Command, result: CommandResult) -> None:
+        """Report and audit the outcome of an accepted command."""
+        self.report(command, result)
+        try:
+            await self._run_in_thread(partial(self._audit.finish, command, result, self._clock.wall_ns()))
+        except StorageError as error:
+            log.error(
+                "cannot write a command's outcome to the audit file",
+                extra=_log_fields(command, result, error),
+            )
+
+    async def reject(
+        self, command: Command, result: CommandResult, *, step: str = "", is_listed: bool = True
+    ) -> CommandResult:
+        """Count, report and audit a rejection, and return `result`. `step` is as in `AuditRecord`."""
+        self.outcomes[result.outcome] += 1
+        if not step:
+            self.report(command, result, is_listed=is_listed)
+        try:
+            await self._run_in_thread(
+                partial(self._audit.reject, command, result, self._clock.wall_ns(), step)
+            )
+        except StorageError as error:
+            log.error(
+                "cannot write a rejected command to the audit file", extra=_log_fields(command, result, error)
+            )
+        return result
+
+    async def audit_selection(self, command: Command, result: CommandResult, step: str) -> None:
+        """Audit a step of a selection. Raises `StorageError`."""
+        await self._run_in_thread(partial(self._audit.select, command, result, self._clock.wall_ns(), step))
+
+    async def trace(self, command: Command, result: CommandResult) -> str:
+        """Audit a step of a bridge command. Return the error message, or "" on success."""
+        try:
+            await self._run_in_thread(partial(self._audit.trace, command, result, self._clock.wall_ns()))
+        except StorageError as error:
+            return str(error)
+        return ""
+
+
+def _log_fields(command: Command, result: CommandResult, error: Exception) -> dict[str, str]:
+    return {"target": command.target, "id": command.id, "outcome": result.outcome.value, "fault": str(error)}
