@@ -140,9 +140,8 @@ def test_probe_without_a_driver_uses_the_default_driver(
 ) -> None:
     assert "expected DIR LINK UNIT [ADDRESS]" in run("probe").output
     assert "expected DIR LINK UNIT [ADDRESS]" in run("probe", "modbus").output
-    expected = (
-        f"driver folder has no probe, expected {', '.join(SHIPPED_DRIVERS)}, dicom, dicomweb, fhir, hl7, bar"
-    )
+    probed = ", ".join(kind for kind in SHIPPED_DRIVERS if kind != "memory")
+    expected = f"driver folder has no probe, expected {probed}, dicom, dicomweb, fhir, hl7, bar"
     assert expected in run("probe", "folder", "x").output
     monkeypatch.chdir(tmp_path)
     (tmp_path / "modbus").mkdir()

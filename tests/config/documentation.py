@@ -28,6 +28,7 @@ from drivers.iec104.link import AsduSizes, Iec104Link, ProtocolParameters
 from drivers.iec104.server_link import Iec104Exposed, Iec104Exposure, Iec104ServerLink
 from drivers.iec104.tag import Iec104Tag, Iec104Write
 from drivers.logix.models import LogixLink, LogixTag
+from drivers.memory.models import MemoryTag
 from drivers.modbus.coding import Coding
 from drivers.modbus.config import Beat, ModbusDevice, Watch
 from drivers.modbus.link import ModbusLink
@@ -131,6 +132,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "drivers" / "can" / "README.md": (CanLink, CanDevice, MessageKeys, CanTag, CanWrite),
     ROOT / "drivers" / "mqtt" / "README.md": (MqttLink, MqttDevice, Availability, MqttTag, MqttWrite),
     ROOT / "drivers" / "http" / "README.md": (HttpLink, HttpDevice),
+    ROOT / "drivers" / "memory" / "README.md": (MemoryTag,),
     ROOT / "drivers" / "snmp" / "README.md": (SnmpLink, SnmpDevice, SnmpTag),
     ROOT / "drivers" / "logix" / "README.md": (LogixLink, LogixTag),
     ROOT / "drivers" / "bacnet" / "README.md": (BacnetLink, BacnetDevice, BacnetTag, BacnetWrite),

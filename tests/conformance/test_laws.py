@@ -94,6 +94,7 @@ def test_every_shipped_value_driver_is_a_subject():
     value_drivers = {
         path.parent for path in ROOT.glob("drivers/*/plugin.py") if "def client(" in path.read_text()
     }
+    value_drivers.remove(ROOT / "drivers/memory")  # the laws are about a peer, and it has none
     assert value_drivers == {ROOT / folder for _, folder, _ in SUBJECTS.values()} - {EXAMPLE}
 
 

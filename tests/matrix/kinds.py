@@ -25,6 +25,7 @@ _SAME_ENGINE: Final = Gap("it shares the engine of uplink/mes; tests/uplink/conf
 VARIANTS: Final[Mapping[str, str | Gap]] = {
     "link modbus": "link/boilers",
     **{key.replace("/", " "): key for key in LINKS},
+    "link memory": Gap("it has no peer; tests/drivers/memory tests the failures of its files"),
     "server modbus": "server/building",
     "server dnp3": _NO_PLANT,
     "server iec104": _NO_PLANT,

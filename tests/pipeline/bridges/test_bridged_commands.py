@@ -4,7 +4,7 @@ selections.
 
 from __future__ import annotations
 
-from gateway.core.command import CommandResult, Outcome
+from gateway.core.command import SET, Action, CommandResult, Outcome
 from gateway.core.point import Value
 from gateway.core.role import Role
 from gateway.pipeline.bridges.bridged_commands import BridgedCommandService
@@ -30,11 +30,14 @@ class Commands:
         issuer: str,
         selection: str = "",
         role: Role | None = None,
+        action: Action = SET,
     ) -> CommandResult:
         self.seen.append(("command", device, tag, value, issuer, selection, role))
         return CommandResult(id="c", outcome=Outcome.SENT)
 
-    async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
+    async def select(
+        self, device: str, tag: str, value: Value, *, issuer: str, action: Action = SET
+    ) -> CommandResult:
         self.seen.append(("select", device, tag, value, issuer))
         return CommandResult(id="s", outcome=Outcome.ACCEPTED)
 

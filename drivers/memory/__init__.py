@@ -1,0 +1,4 @@
+"""Writable tags without a device, whose values the gateway stores.
+
+Start with `driver`.
+"""

@@ -1,0 +1,200 @@
+"""The driver of tags without a device. It stores a written value, then publishes and confirms it."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from drivers.memory.store import ValueStore
+from gateway.client.layouts import device_layout
+from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.bounded import Level
+from gateway.core.clock import Clock
+from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.driver import DeviceReport, LinkReport, LinkState
+from gateway.core.errors import Problem, StorageError
+from gateway.core.late_inhibition import reject_if_inhibited
+from gateway.core.point import Value, ValueType
+from gateway.core.ports import Sink
+from gateway.core.quality import Quality
+from gateway.disk.filesystem import RealFileSystem
+
+# Limit (Commands): Bytes of a string in a tag without a device.
+# Beyond: The command is rejected.
+STRING_BYTES_MAX: Final = 4096
+_BLOCKED_WAIT_S: Final = 0.1
+_UNWRITTEN: Final = (None, q.BAD | q.NOT_YET_READ)
+_CLASSES: Final = {ValueType.BOOL: bool, ValueType.INT: int, ValueType.FLOAT: float, ValueType.STRING: str}
+
+
+class MemoryLinkPlan:
+    """A `CompiledLink` with one layout for each device."""
+
+    problems: Sequence[Problem] = ()
+
+    def __init__(
+        self, link: LinkSpec, devices: Sequence[DeviceSpec], _scans: Mapping[str, ScanClass]
+    ) -> None:
+        self.link: Final = link
+        self.devices: Final = {device.name: device for device in devices}
+        self.layouts: Final = tuple(device_layout(device) for device in devices if device.tags)
+
+    def reports(self) -> str:
+        """Return the line for `gateway plan`."""
+        return "values that the gateway stores when they are written"
+
+    def make_driver(self, *, sink: Sink, clock: Clock) -> MemoryDriver:
+        """Create the driver. It reads no file before `run`."""
+        return MemoryDriver(self, sink=sink, clock=clock)
+
+
+class MemoryDriver:
+    """A `LinkDriver`, `ValidatingTarget` and `KeepsFiles`. Each tag gets one command at a time."""
+
+    frames: Final = None
+
+    def __init__(self, plan: MemoryLinkPlan, *, sink: Sink, clock: Clock) -> None:
+        self._plan: Final = plan
+        self._layouts: Final = {layout.device: layout for layout in plan.layouts}
+        self._sink: Final = sink
+        self._clock: Final = clock
+        self._store: ValueStore  # set by `set_state_dir`
+        self._stored: Final[dict[str, Value]] = {}  # by device/tag
+        self._errors: Final[dict[str, dict[str, str]]] = {name: {} for name in plan.devices}  # by tag
+        self._disk: Final = asyncio.Lock()
+        self._tasks: asyncio.TaskGroup | None = None  # set while commands are accepted
+
+    def set_state_dir(self, state: Path) -> None:
+        """Set the directory in which values are stored."""
+        self._store = ValueStore(RealFileSystem(), state)
+
+    async def run(self) -> None:
+        """Publish the stored values, and accept commands until cancelled."""
+        for device, layout in self._layouts.items():
+            await self._load(device, list(layout.index))
+        async with asyncio.TaskGroup() as self._tasks:
+            try:
+                await asyncio.Event().wait()
+            finally:
+                self._tasks = None
+
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - nothing depends on time
+        """Return the status. A device is degraded while one of its values cannot be read or stored."""
+        devices = [
+            DeviceReport(
+                name=name, state="degraded" if errors else "ok", reason=next(iter(errors.values()), "")
+            )
+            for name, errors in self._errors.items()
+        ]
+        state = LinkState.CONNECTING if self._tasks is None else LinkState.UP
+        return LinkReport(state=state, address=self._plan.link.model.peer(), devices=devices)
+
+    def levels(self) -> tuple[Level, ...]:
+        """Return nothing, because the driver has no queue."""
+        return ()
+
+    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - the same for all devices
+        """Return why no command is accepted now, or an empty string."""
+        return "its stored values are being loaded" if self._tasks is None else ""
+
+    def value_objection(self, command: Command) -> str:
+        """Return why the value cannot be stored, or an empty string."""
+        try:
+            self._typed(command.device, command.tag, command.value)
+        except ValueError as error:
+            return str(error)
+        return ""
+
+    async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:  # noqa: ARG002
+        """Store and publish a value. There is no separate read-back, so `on_sent` is not called."""
+        if self._tasks is None:
+            reason = self.offline_reason(command.device)
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)
+        if reason := self.value_objection(command):
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
+        # A value that reaches the disk is published even if the caller stops waiting.
+        writing = self._tasks.create_task(self._write(command))
+        await asyncio.wait([writing])
+        if writing.cancelled():
+            return command.result(Outcome.UNKNOWN, "the link was stopped while the value was being stored")
+        return writing.result()
+
+    async def _write(self, command: Command) -> CommandResult:
+        device, tag, name = command.device, command.tag, command.target
+        value = self._typed(device, tag, command.value)
+        async with self._disk:
+            if self._clock.monotonic_ns() > command.deadline_monotonic_ns:
+                return command.result(Outcome.EXPIRED, "it expired while other values were being stored")
+            if (rejected := reject_if_inhibited(command)) is not None:
+                return rejected
+            if self._sink.is_blocked():
+                reason = "the journal accepts no values"
+                return command.result(Outcome.REJECTED, reason, cause=RefusalCause.STORAGE, is_passing=True)
+            try:
+                if self._stored.get(name) != value or tag in self._errors[device]:
+                    await asyncio.to_thread(self._store.write, name, value)
+            except StorageError as error:
+                await self._load(device, [tag])  # the file may have been replaced before the error
+                self._errors[device][tag] = f"{tag}: {error}"
+                if self._stored[name] == value:
+                    return command.result(Outcome.UNKNOWN, str(error))
+                return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.STORAGE)
+            self._stored[name] = value
+            self._errors[device].pop(tag, None)
+            await self._publish(device, {tag: (value, q.GOOD)}, Cause.EVENT)
+        write = self._plan.devices[device].tags[tag].model.write
+        return command.result(Outcome.VERIFIED if write and write.verify == "readback" else Outcome.SENT)
+
+    async def _load(self, device: str, tags: Sequence[str]) -> None:
+        readings: dict[str, tuple[Value, Quality]] = {}
+        for tag in tags:
+            name = f"{device}/{tag}"
+            try:
+                stored = await asyncio.to_thread(self._store.read, name)
+                is_new = stored is None
+                readings[tag] = _UNWRITTEN if is_new else (self._typed(device, tag, stored), q.GOOD)
+            except (StorageError, ValueError) as error:
+                self._errors[device][tag] = f"{tag}: its stored value is unusable, so write it again: {error}"
+                readings[tag] = None, q.BAD | q.INVALID
+            self._stored[name] = readings[tag][0]
+        await self._publish(device, readings, Cause.INTEGRITY)
+
+    async def _publish(
+        self, device: str, readings: Mapping[str, tuple[Value, Quality]], cause: Cause
+    ) -> None:
+        while self._sink.is_blocked():  # noqa: ASYNC110 - the sink has no notification
+            await asyncio.sleep(_BLOCKED_WAIT_S)
+        layout = self._layouts[device]
+        values, quality = zip(*readings.values(), strict=True)
+        self._sink.put(
+            Batch(
+                layout=layout,
+                columns=tuple(layout.index[tag] for tag in readings),
+                values=values,
+                quality=quality,
+                received_ns=self._clock.wall_ns(),
+                monotonic_ns=self._clock.monotonic_ns(),
+                kind=Kind.EVENT,
+                cause=cause,
+            )
+        )
+
+    def _typed(self, device: str, tag: str, value: Value) -> Value:
+        """Return `value` in the tag's type. Raises `ValueError` if it has no exact equivalent."""
+        value_type = self._plan.devices[device].tags[tag].model.value_type()
+        if value_type is ValueType.INT and isinstance(value, float) and value.is_integer():
+            value = int(value)
+        if type(value) is int:
+            if not -(2**63) <= value < 2**63:
+                raise ValueError(f"found {value}, expected a signed integer of at most 64 bits")
+            value = float(value) if value_type is ValueType.FLOAT else value
+        if type(value) is not _CLASSES[value_type] or (isinstance(value, float) and not math.isfinite(value)):
+            raise ValueError(f"found {value!r}, expected a value of type {value_type.value}")
+        if isinstance(value, str) and (size := len(value.encode())) > STRING_BYTES_MAX:
+            raise ValueError(f"found a string of {size} bytes, expected at most {STRING_BYTES_MAX}")
+        return value

@@ -1,0 +1,40 @@
+"""The configuration models of tags without a device."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, Literal
+
+from pydantic import Field
+
+from gateway.config.kinds import DriverModels
+from gateway.config.models import Device, Link
+from gateway.config.tag import Tag
+from gateway.core.errors import Problem
+from gateway.core.point import ValueType
+
+
+class MemoryLink(Link):
+    """Tags without a device. The gateway stores the values that are written to them."""
+
+    def peer(self) -> str:
+        return "this gateway"
+
+
+class MemoryTag(Tag):
+    """A value that the gateway stores. It is bad until it is first written."""
+
+    type: Literal["float", "int", "bool", "string"] = Field(description="Type of the value.")
+
+    def value_type(self) -> ValueType:
+        return ValueType(self.type)
+
+    def problems(self) -> Iterable[Problem]:
+        yield from super().problems()
+        if self.write is None:
+            yield Problem(
+                ("write",), "no 'write'", "write: {}, because only a command gives this tag a value"
+            )
+
+
+MODELS: Final = DriverModels(link=MemoryLink, device=Device, tag=MemoryTag)

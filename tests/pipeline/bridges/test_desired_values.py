@@ -1,0 +1,321 @@
+"""A configured bridge keeps its target up to date, converts by kind, and never operates equipment twice."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from gateway.config.load import load
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.command import Command, CommandResult, Outcome
+from gateway.core.layout_index import LayoutIndex
+from gateway.features.explain.downstream import downstream_steps
+from gateway.pipeline.bridges.active_route import EDGES_MAX
+from gateway.pipeline.bridges.bridges import Bridges
+from gateway.pipeline.bridges.comparison import TRIES_MAX
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+from tests.aio.memory import LoopClock
+from tests.declared_limits import reaches
+from tests.virtual_time import run
+
+LOST = q.BAD | q.COMM_LOST
+SITE = """
+version: 1
+gateway: {name: g}
+links: {station: {driver: iec104, host: 127.0.0.1}}
+templates:
+  t:
+    defaults: {write: {}}
+    tags:
+      number: {at: 1, type: scaled}
+      switch: {at: 2, type: single}
+      double: {at: 3, type: double}
+      step: {at: 4, type: step}
+      pulse: {at: 5, type: single, write: {qualifier: short}}
+      ok: {at: 6, type: scaled}
+devices:
+  a: {link: station, common_address: 1, use: t}
+  b: {link: station, common_address: 2, use: t}
+bridge:
+"""
+
+
+def compiled_bridge(folder, source, target, keys=""):
+    (folder / "gateway.yaml").write_text(f"{SITE}  - {{from: a/{source}, to: b/{target}, {keys}}}")
+    return compile_site(load(folder, kinds()))
+
+
+class Plant:
+    """The hub and the bridges of a site, between a scripted source `a` and a simulated target `b`."""
+
+    def __init__(self, compiled, tasks):
+        self.clock, self.index = LoopClock(), LayoutIndex(compiled.layouts)
+        self.written, self.offline, self.outcome, self.is_shown = [], "", Outcome.SENT, True
+        self.hub = Hub(clock=self.clock, journal=self, epoch=1, image=Image([]), set_alarm=lambda _ns: None)
+        self.bridges = Bridges(
+            commands=self,
+            read=self.read,
+            device_has=self.device_has,
+            clock=self.clock,
+            launch=lambda _name, work: tasks.create_task(work),
+        )
+        self.hub.connect(self.bridges.connect(compiled.bridges), Image(compiled.layouts))
+        self.hub.set_calculated_tags(compiled.virtual)
+        self.bridges.open()
+
+    def is_blocked(self):
+        return False
+
+    def read(self, device, tag):
+        return self.hub.image.find(device, tag)
+
+    def device_has(self, device, tag, value):
+        reading = self.read(device, tag)
+        return None if reading.quality else reading.value == value
+
+    def offline_reason(self, _device):
+        return self.offline
+
+    async def command_automatically(self, device, tag, value, *, issuer):
+        await asyncio.sleep(0.01)
+        if value > 100:
+            return CommandResult(id="", outcome=Outcome.REJECTED, reason="above max")
+        self.written.append((tag, value) if tag == "ok" else value)
+        if self.is_shown:
+            self.put(f"{device}/{tag}", value)
+        return CommandResult(id="", outcome=self.outcome)
+
+    def put(self, name, *values, cause=Cause.EVENT):
+        """Report values of a tag. None is a lost connection."""
+        layout, column = self.index.find_point(name)
+        for value in values:
+            times = {"received_ns": self.clock.wall_ns(), "monotonic_ns": self.clock.monotonic_ns()}
+            fields = {"kind": Kind.EVENT, "cause": cause, "quality": LOST if value is None else q.GOOD}
+            self.hub.put(Batch(layout=layout, columns=(column,), values=(value,), **fields, **times))
+
+    async def wait(self, seconds=4):
+        """Let time pass, and return what was written since the last call."""
+        for _ in range(seconds):
+            await asyncio.sleep(0.5)
+            self.hub.on_deadline(self.clock.monotonic_ns())
+            self.bridges.each_second()
+            await asyncio.sleep(0.5)
+        written, self.written = self.written, []
+        return written
+
+    async def after(self, name, *values, cause=Cause.EVENT):
+        self.put(name, *values, cause=cause)
+        return await self.wait()
+
+    async def outage(self, **values):
+        """Disconnect the target, which returns with `values`."""
+        self.offline = "no response"
+        await self.wait()
+        self.offline = ""
+        for tag, value in values.items():
+            self.put(f"b/{tag}", value)
+        return await self.wait(10)
+
+    @property
+    def warnings(self):
+        return " ".join(self.bridges.health().warnings)
+
+
+@pytest.fixture
+def bridged(tmp_path):
+    """Return a decorator that runs a script with one bridge."""
+
+    def configure(*bridge):
+        async def main(script):
+            async with asyncio.TaskGroup() as tasks:
+                await script(Plant(compiled_bridge(tmp_path, *bridge), tasks))
+
+        return lambda script: run(main(script))
+
+    return configure
+
+
+def test_a_restarted_target_gets_its_set_point_and_then_the_quality(bridged):
+    @bridged("number", "number", "quality: b/ok")
+    async def _(plant):
+        assert await plant.after("a/number", 30) == [30, ("ok", 0)]
+        assert await plant.outage(number=30, ok=0) == []
+        assert await plant.outage(ok=2, number=100) == [30, ("ok", 0)]
+        assert await plant.after("b/number", None, 100) == [30, ("ok", 0)], "an outage of one scan"
+        assert not plant.warnings
+        assert await plant.after("a/number", None) == [("ok", 2)]
+        assert await plant.outage(number=0, ok=0) == [("ok", 2)], "an outdated value is not restored"
+        assert await plant.after("a/number", 30, cause=Cause.INTERROGATION) == [30, ("ok", 0)]
+
+
+@pytest.mark.parametrize(
+    ("tag", "keys", "value", "other", "written"),
+    [
+        ("switch", "", True, False, []),
+        ("switch", "restore: on-return", True, False, [True]),
+        ("double", "restore: always", 2, 1, []),
+        ("number", "within: 2s", 30, 0, []),
+    ],
+)
+def test_a_value_that_is_not_restored_is_reported(bridged, tag, keys, value, other, written):
+    @bridged(tag, tag, f"quality: b/ok, {keys}")
+    async def _(plant):
+        await plant.after(f"a/{tag}", value)
+        assert await plant.outage(**{tag: other}, ok=0) == [*written, ("ok", 0 if written else 2)]
+        assert bool(plant.warnings) is not bool(written)
+        await plant.after(f"b/{tag}", value)
+        assert (plant.warnings, plant.read("b", "ok").value) == ("", 0)
+
+
+def test_a_local_change_survives_outages_of_both_devices(bridged):
+    @bridged("number", "number")
+    async def _(plant):
+        await plant.after("a/number", 30)
+        assert await plant.after("b/number", 55) == []
+        assert "found 55, expected 30" in plant.warnings
+        assert await plant.outage(number=55) == []
+        assert await plant.after("a/number", None, 30) == []
+        assert await plant.after("a/number", 31) == [31]
+        assert not plant.warnings
+
+
+def test_restore_always_undoes_local_changes_but_does_not_insist(bridged):
+    @bridged("number", "number", "restore: always")
+    async def _(plant):
+        await plant.after("a/number", 30)
+        for _ in range(TRIES_MAX + 1):
+            assert await plant.after("b/number", 55) == [30]
+        plant.is_shown = False
+        plant.put("b/number", 55)
+        assert await plant.wait(60) == [30] * TRIES_MAX
+        assert plant.warnings
+
+
+def test_restore_never_ignores_the_target(bridged):
+    @bridged("number", "number", "restore: never")
+    async def _(plant):
+        await plant.after("a/number", 30)
+        assert (await plant.outage(number=0), plant.warnings) == ([], "")
+
+
+def test_an_unreadable_target_is_restored_unless_another_sender_wrote_it(bridged):
+    @bridged("number", "number")
+    async def _(plant):
+        plant.is_shown = False
+        await plant.after("a/number", 30)
+        assert await plant.outage() == [30]
+        times = {"issued_ns": None, "received_ns": 0, "deadline_monotonic_ns": 0}
+        command = Command(id="c", device="b", tag="number", value=5, issuer="operator", **times)
+        plant.bridges.on_command_result(command, command.result(Outcome.SENT))
+        assert await plant.outage() == []
+
+
+@pytest.mark.parametrize("tag", ["number", "double"])
+def test_a_change_is_written_after_both_devices_were_offline(bridged, tag):
+    @bridged(tag, tag)
+    async def _(plant):
+        await plant.after(f"a/{tag}", 1)
+        plant.offline = "no response"
+        await plant.after(f"a/{tag}", 2)
+        assert "no response" in plant.warnings
+        plant.put(f"a/{tag}", None)
+        assert await plant.outage(**{tag: 1}) == []
+        assert await plant.after(f"a/{tag}", 2, cause=Cause.INTERROGATION) == [2]
+
+
+def test_a_rejected_value_shows_in_the_quality_and_in_health(bridged):
+    @bridged("number", "number", "quality: b/ok")
+    async def _(plant):
+        await plant.after("a/number", 30)
+        assert await plant.after("a/number", 101) == [("ok", 2)]
+        assert plant.warnings == "a/number → b/number: b/number is not up to date: above max"
+        assert await plant.after("a/number", 40) == [40, ("ok", 0)]
+        assert not plant.warnings
+
+
+@reaches("gateway.pipeline.bridges.active_route.EDGES_MAX")
+def test_edges_arrive_in_order_but_are_not_replayed_after_an_outage(bridged):
+    @bridged("switch", "switch")
+    async def _(plant):
+        edges = [True, False] * (EDGES_MAX // 2)
+        assert await plant.after("a/switch", *edges) == edges
+        assert await plant.after("a/switch", *edges, True) == [True]
+        assert "edges were waiting" in plant.warnings
+        await plant.wait(60)
+        assert not plant.warnings
+        plant.put("a/switch", False, True, False)
+        assert await plant.outage(switch=True) == [False]
+
+
+@pytest.mark.parametrize("keys", ["", "expr: value + 0"])
+def test_a_heartbeat_repeats_an_event_until_its_source_is_lost(bridged, keys):
+    @bridged("number", "number", f"report: {{heartbeat: 2s}}, {keys}")
+    async def _(plant):
+        plant.put("a/number", 30)
+        assert await plant.wait(7) == [30] * 4
+        assert await plant.after("a/number", None) == []
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "value"), [("switch", "pulse", True), ("number", "step", 2), ("double", "double", 2)]
+)
+def test_an_operation_is_never_repeated(bridged, source, target, value):
+    @bridged(source, target, "report: {heartbeat: 1s}, restore: always")
+    async def _(plant):
+        plant.outcome, plant.is_shown = Outcome.UNKNOWN, False
+        assert await plant.after(f"a/{source}", value) == [value]
+        assert await plant.after(f"b/{target}", 0) == []
+        assert await plant.outage(**{target: 0}) == []
+        assert await plant.after(f"a/{source}", None, value) == []
+        assert plant.warnings
+
+
+@pytest.mark.parametrize(
+    ("target", "position", "written"), [("step", 7, []), ("double", 2, []), ("double", 1, [2])]
+)
+def test_a_start_repeats_no_operation(bridged, target, position, written):
+    @bridged("number", target)
+    async def _(plant):
+        plant.put(f"b/{target}", position)
+        await plant.wait()
+        assert await plant.after("a/number", 2, cause=Cause.INTERROGATION) == written
+
+
+@pytest.mark.parametrize(
+    ("bridge", "values", "written"),
+    [
+        (("double", "switch", "bad: {value: false}"), [2, 0, 1, 0, 2, 3], [True, False, True]),
+        (("switch", "double"), [True, False], [2, 1]),
+        (("double", "double"), [2, 0, 1, 3], [2, 1]),
+        (("double", "switch", "expr: value != 0"), [1], [True]),
+        (("number", "step"), [2, 0, 2, 2, 1], [2, 2, 2, 1]),
+        (("step", "number"), [9], [9]),
+        (("step", "step"), [1, 2], []),
+        (("step", "double"), [1, 2], []),
+    ],
+)
+def test_values_are_converted_by_kind(bridged, bridge, values, written):
+    @bridged(*bridge)
+    async def _(plant):
+        assert repr(await plant.after(f"a/{bridge[0]}", *values)) == repr(written)
+
+
+def test_check_and_explain_name_the_conversion(tmp_path):
+    def explained(compiled):
+        (step,) = downstream_steps(compiled, compiled.site.bridge[0].points[0].source, 1, q.GOOD)
+        return step.how, step.value
+
+    assert explained(compiled_bridge(tmp_path, "double", "switch")) == ("→ b/switch, as a switch", "false")
+    stopped = compiled_bridge(tmp_path, "step", "step")
+    assert "not written, because a step position can only be raised" in explained(stopped)[0]
+    assert "1 (lower), 2 (raise)" in stopped.site.stopped_mappings()[0].expected
+    for target, keys, warning in (
+        ("switch", "expr: value != 0", "also true while the double point is off"),
+        ("double", "report: {heartbeat: 1s}", "never repeated"),
+    ):
+        assert warning in " ".join(compiled_bridge(tmp_path, "double", target, keys).site.warnings)
