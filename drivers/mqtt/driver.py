@@ -25,7 +25,7 @@ from gateway.core.driver import AddDevices, CompiledLink, LinkReport, PastValues
 from gateway.core.ports import Receipt, Sink
 
 # Limit (MQTT): Commands of one device that wait for the broker or for the device's report.
-# Beyond: Further commands are rejected.
+# Beyond: Further commands wait.
 COMMANDS_MAX: Final = 16
 COMMANDS, SELECTIONS = command_bounds("mqtt", "devices")
 _EXPIRY_INTERVAL_S: Final = 0.5

@@ -34,6 +34,7 @@ from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
+from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
@@ -217,6 +218,7 @@ class _ExposedPointCollector:
         self._columns: Final[dict[Layout, tuple[bytearray, bytearray]]] = {}
         self._calculated: Final[dict[str, tuple[Layout, int]]] = {}
         self._conversions: Final[dict[tuple[Layout, int], Conversion]] = {}
+        self._command_kinds: Final[dict[tuple[Layout, int], PointKind]] = {}
 
     def add(self, rule: ExposeRule) -> Iterable[Problem]:
         """Add the points of a rule and yield any problems."""
@@ -246,6 +248,8 @@ class _ExposedPointCollector:
             elif not kinds[column]:
                 kinds[column] = built_in_type(exposed.declared.type)
             writable[column] |= exposed.model.write
+            if exposed.model.write and exposed.traits.command_kind in {PointKind.DOUBLE, PointKind.STEP}:
+                self._command_kinds[position] = exposed.traits.command_kind
 
     def _source(self, exposed: ExposedPoint) -> str:
         """Return the name of the tag that is replaced by the result of an `expr`."""
@@ -267,6 +271,7 @@ class _ExposedPointCollector:
             },
             calculated=self._calculated,
             conversions=self._conversions,
+            command_kinds=self._command_kinds,
             periods_ns={
                 layout: scans[layout.scan].every_ns for layout in self._columns if layout.scan in scans
             },

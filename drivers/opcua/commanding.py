@@ -4,13 +4,15 @@ of its result.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from drivers.opcua.nodes.served_points import ServedPoint
 from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
+from drivers.opcua.wire.values import BuiltInType
 from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.conversion import ConversionError
+from gateway.core.float32 import shortest_singles
 from gateway.core.point import Value
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
@@ -46,6 +48,11 @@ def has_invalid_utf8(value: object) -> bool:
     if isinstance(value, list):
         return any(map(has_invalid_utf8, value))
     return isinstance(value, str) and "\N{REPLACEMENT CHARACTER}" in value
+
+
+def as_entered(kind: BuiltInType, value: Any) -> Any:
+    """Return a method's argument without the digits that a Float gains in 64 bits."""
+    return shortest_singles([value])[0] if kind is BuiltInType.FLOAT and value % 1 else value
 
 
 def host_of(session: Session) -> str:

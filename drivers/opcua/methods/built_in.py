@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from drivers.opcua.commanding import issuer_of, status_of_result, write_point
+from drivers.opcua.commanding import as_entered, issuer_of, status_of_result, write_point
 from drivers.opcua.methods.method import Argument, Method, Result
 from drivers.opcua.nodes.served_points import ServedPoints
 from drivers.opcua.reading import ReadService
@@ -18,6 +18,7 @@ from gateway.core import quality as q
 from gateway.core.command import Outcome
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
+from gateway.pipeline.translate.command_value import InvalidPayloadError, value_from_json
 
 _TEXT: Final = BuiltInType.STRING
 _COUNT: Final = BuiltInType.UINT32
@@ -47,7 +48,7 @@ class BuiltInMethods:
                 inputs=(
                     Argument(name="Tag", type=_TEXT),
                     Argument(
-                        name="Value", type=BuiltInType.VARIANT, description="Must have the tag's data type"
+                        name="Value", type=BuiltInType.VARIANT, description="The value, its text or its label"
                     ),
                 ),
                 outputs=(
@@ -86,12 +87,21 @@ class BuiltInMethods:
             return _invalid_argument(
                 StatusCode.BadNotFound if point is None else StatusCode.BadNotWritable, StatusCode.Good
             )
-        if not Argument(name=tag, type=point.type).accepts(variant):
+        commands, issuer = self._command_service, issuer_of(self._server, session)
+        if variant.type is point.type:
+            result = await write_point(commands, point, variant.value, issuer=issuer, role=session.role)
+        elif BuiltInType.BOOLEAN <= variant.type <= BuiltInType.STRING:  # with all numbers in between
+            target = point.point
+            try:
+                value = value_from_json(target, as_entered(variant.type, variant.value), point.command_kind)
+            except InvalidPayloadError as error:
+                await commands.reject(target.device, target.tag, None, issuer=issuer, reason=str(error))
+                return _invalid_argument(StatusCode.Good, StatusCode.BadTypeMismatch)
+            result = await commands.command(
+                target.device, target.tag, value, issuer=issuer, role=session.role
+            )
+        else:
             return _invalid_argument(StatusCode.Good, StatusCode.BadTypeMismatch)
-        issuer = issuer_of(self._server, session)
-        result = await write_point(
-            self._command_service, point, variant.value, issuer=issuer, role=session.role
-        )
         if status := status_of_result(result):
             return Result(status)
         outcome = result.outcome

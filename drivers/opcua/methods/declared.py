@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from drivers.opcua.commanding import issuer_of, status_of_result
+from drivers.opcua.commanding import as_entered, issuer_of, status_of_result
 from drivers.opcua.methods.method import Argument, Method, Result
 from drivers.opcua.methods.method_model import MethodModel
 from drivers.opcua.services import Session
@@ -62,8 +62,17 @@ class DeclaredMethod(msgspec.Struct, frozen=True, kw_only=True):
 
         async def call(session: Session, arguments: Sequence[Any]) -> Result:
             names = dict(zip([argument.name for argument in self.inputs], arguments, strict=True))
+            # For arguments that are written unchanged. Expressions calculate with the exact value.
+            entered = {
+                argument.name: as_entered(argument.type, names[argument.name]) for argument in self.inputs
+            }
             try:
-                values = [_convert_value(_value(step.value, names), step.point.type) for step in self.steps]
+                values = [
+                    _convert_value(
+                        _value(step.value, entered if step.value.source in names else names), step.point.type
+                    )
+                    for step in self.steps
+                ]
                 outputs = [
                     Variant(_RETURNED[expression.kind], _value(expression, names))
                     for expression in self.returns

@@ -18,6 +18,7 @@ from gateway.core import quality as q
 from gateway.core.conversion import Conversion
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
+from gateway.core.point_kind import PointKind
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.image import stale_after_ns
@@ -43,6 +44,7 @@ class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     type: BuiltInType  # OPC UA type of its values
     is_writable: bool
     conversion: Conversion | None = None  # of written values, if the point is exposed with a `type`
+    command_kind: PointKind | None = None  # set for double points and steps, whose commands are codes
 
     @property
     def eu_range(self) -> tuple[float, float] | None:
@@ -137,6 +139,7 @@ class ServedPoints:
         calculated: Mapping[str, tuple[Layout, int]],
         periods_ns: Mapping[Layout, int],
         conversions: Mapping[tuple[Layout, int], Conversion] | None = None,
+        command_kinds: Mapping[tuple[Layout, int], PointKind] | None = None,
     ) -> None:
         """Index the exposed points.
 
@@ -148,6 +151,7 @@ class ServedPoints:
         self._calculated: Final = calculated
         self._periods_ns: Final = periods_ns
         self._conversions: Final = conversions or {}
+        self._command_kinds: Final = command_kinds or {}
         self._index: Final = LayoutIndex(layout for layout in exposed if not layout.is_inner)
         self._layouts_by_device: Final[dict[str, list[Layout]]] = {}
         for layout in exposed:
@@ -209,6 +213,7 @@ class ServedPoints:
             type=BuiltInType(columns.kinds[column]),
             is_writable=bool(columns.writable[column]),
             conversion=self._conversions.get((layout, column)),
+            command_kind=self._command_kinds.get((layout, column)),
         )
 
     def point_count(self, device: str) -> int:

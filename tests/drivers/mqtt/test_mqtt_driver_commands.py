@@ -72,7 +72,11 @@ def test_commands_in_flight_are_limited_and_survive_new_devices(tmp_path):
         writes = [asyncio.create_task(rig.write("a/level", 5.0)) for _ in range(COMMANDS_MAX)]
         await asyncio.sleep(1)
         rig.driver.adapt(rig.parts.with_devices([rig.parts.devices["a"].spec], {"a"}))
-        assert (await rig.write("a/level", 5.0)).cause is RefusalCause.CROWDED
+        writes.append(asyncio.create_task(rig.write("a/level", 5.0)))
+        await asyncio.sleep(0.1)
+        rig.deliver("lamp", {"level": 5})
+        await asyncio.sleep(0.1)
+        assert not writes[-1].done(), "it was sent only after that report"
         rig.deliver("lamp", {"level": 5})
         assert {result.outcome for result in await asyncio.gather(*writes)} == {Outcome.VERIFIED}
 

@@ -122,7 +122,8 @@ def test_every_device_has_write_method_that_returns_outcome(tmp_path):
     assert (result.status_code, result.output_arguments) == (0, [Variant(STRING, "verified")])
     assert commands(site) == [("press-1/sp", 12.0)]
     for tag, value, argument_results in (
-        ("sp", Variant(INT32, 12), [0, StatusCode.BadTypeMismatch]),
+        ("sp", Variant(STRING, "warm"), [0, StatusCode.BadTypeMismatch]),
+        ("sp", Variant(BuiltInType.DATE_TIME, 12), [0, StatusCode.BadTypeMismatch]),
         ("temp", Variant(DOUBLE, 12.0), [StatusCode.BadNotWritable, 0]),
         ("nothing", Variant(DOUBLE, 12.0), [StatusCode.BadNotFound, 0]),
     ):
@@ -163,3 +164,31 @@ def test_invalid_method_is_rejected_with_line_number(tmp_path, method, expected)
     text = TEXT.partition("    methods:\n")[0] + f"    methods:\n      {method}\n"
     with pytest.raises(ConfigErrors, match=rf"gateway\.yaml:24:.*{expected}"):
         served_site(tmp_path, text)
+
+
+def test_write_method_accepts_the_spellings_of_every_source(tmp_path):
+    text = SITE.replace("links:\n", "links:\n  rtu: {driver: iec104, host: 127.0.0.1}\n").replace(
+        "devices:\n",
+        "devices:\n"
+        "  bay: {link: rtu, common_address: 1, tags: {sp: {at: 1, type: double, write: {at: 2}}}}\n",
+    )
+    site = served_site(tmp_path, text)
+    for name, variant, value in (
+        ("press-1/sp", Variant(INT32, 12), 12.0),
+        ("press-1/sp", Variant(STRING, "21.5"), 21.5),
+        ("press-1/sp", Variant(BuiltInType.FLOAT, 0.10000000149011612), 0.1),
+        ("press-1/mode", Variant(STRING, "Manual"), 2),
+        ("bay/sp", Variant(BuiltInType.BOOLEAN, True), 2),
+        ("bay/sp", Variant(STRING, "off"), 1),
+    ):
+        device, tag = name.split("/")
+        assert call(site, f"{device}/Write()", Variant(STRING, tag), variant, owner=device).status_code == 0
+        assert commands(site)[-1] == (name, value)
+
+
+def test_float_argument_is_written_without_the_noise_of_its_type(tmp_path):
+    site = served_site(
+        tmp_path, TEXT.replace("temperature: float64", "temperature: float32").replace(" * 2", "")
+    )
+    call(site, "press-1/start()", Variant(BuiltInType.FLOAT, 0.10000000149011612), Variant(INT32, 2))
+    assert commands(site)[0] == ("press-1/sp", 0.1)
