@@ -169,11 +169,12 @@ def test_commands_are_sent_in_order_and_before_polls() -> None:
 
 
 @reaches("drivers.dnp3.command.COMMANDS_MAX")
-def test_command_beyond_the_queue_limit_is_rejected() -> None:
+def test_trip_beyond_the_queue_limit_is_rejected() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.far.delay_s = 0.1
-        results = await asyncio.gather(*(rig.command("level", value) for value in range(COMMANDS_MAX + 1)))
+        set_points = [rig.command("level", value) for value in range(COMMANDS_MAX)]
+        results = await asyncio.gather(*set_points, rig.command("trip", False))
         assert [result.outcome for result in results] == [Outcome.SENT] * COMMANDS_MAX + [Outcome.REJECTED]
         (commands,) = [level for level in rig.driver.levels() if level.bound is COMMANDS]
         assert (commands.depth, commands.limit, commands.lost) == (0, COMMANDS_MAX, 1)

@@ -176,7 +176,7 @@ def test_concurrent_commands_are_limited() -> None:
     async def script(rig: Rig) -> None:
         await wait_until_started(rig)
         loop = asyncio.get_running_loop()
-        running = [loop.create_task(rig.command(tag, 1)) for tag in ("breaker", "trip", "bits", "breaker")]
+        running = [loop.create_task(rig.command(tag, 1)) for tag in ("breaker", "trip", "tap", "breaker")]
         await asyncio.sleep(1)
         assert outcome_and_reason(running[2].result()) == (
             Outcome.REJECTED, "rtu has 2 commands in progress, expected at most 2",
@@ -192,12 +192,12 @@ def test_set_point_waits_for_a_slot_until_its_deadline() -> None:
         await wait_until_started(rig)
         rig.station.answers = lambda _asdu: []
         loop = asyncio.get_running_loop()
-        requests = ("breaker", 1, 8), ("share", 0.5, 3), ("level", 5, 20), ("trip", 1, 9)
+        requests = ("breaker", 1, 8), ("share", 0.5, 3), ("level", 5, 20), ("tap", 1, 9)
         running = [loop.create_task(rig.command(tag, value, within_s=at)) for tag, value, at in requests]
         await asyncio.sleep(5)
         assert [task.done() for task in running] == [False, True, False, True]
         assert running[1].result().outcome is Outcome.REJECTED, "it is selected first"
-        assert running[3].result().cause is RefusalCause.BUSY, "it switches"
+        assert running[3].result().cause is RefusalCause.BUSY, "it is a step"
         late = loop.create_task(rig.command("level", 6, within_s=1))
         assert "expired while waiting: rtu has 1 commands" in (await late).reason
         assert len(rig.station.asked) == 1

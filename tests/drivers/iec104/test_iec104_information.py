@@ -157,7 +157,7 @@ def test_common_families_support_bulk_write() -> None:
 
 @pytest.mark.parametrize(
     ("name", "value"),
-    [("single", 2), ("double", 4), ("step", 64), ("scaled", 32768), ("normalized", 1.0), ("float", "x"),
+    [("single", 2), ("double", 4), ("step", 64), ("scaled", 32768), ("normalized", 1.0001), ("float", "x"),
      ("float", 1e39), ("float", float("nan")),
      ("bitstring", -1), ("counter", "x"), ("packed_single", 65536), ("protection_event", -1),
      ("scaled", float("nan")), ("scaled", float("inf"))],

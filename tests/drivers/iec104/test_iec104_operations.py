@@ -12,12 +12,14 @@ from msgspec.structs import replace
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.terms import TypeId
 from gateway.cli.main import cli
+from gateway.client.simulate.simulated_server import SimulatedValues
 from gateway.core.alarms import Alarms
 from gateway.core.command import Action, Operation, Outcome
+from gateway.core.point import Layout, Point, Value, ValueType
 from tests.drivers.iec104.command_rig import station_factory, wait_until_started
 from tests.drivers.iec104.controlled import ControlledSite, Master
 from tests.drivers.iec104.driver_rig import CON, TERM, run_with_server
-from tests.drivers.iec104.plant import Rig, command, compile_parts, driven
+from tests.drivers.iec104.plant import PlantClock, Rig, command, compile_parts, driven
 from tests.virtual_time import run
 
 STATION = """
@@ -98,6 +100,20 @@ def test_counter_that_is_never_requested_gets_a_hint(key: str, count: int) -> No
     assert len([*compile_parts(f"{STATION}    {key}\n").unread_tags()]) == count
 
 
+def test_simulated_position_moves_by_one_step() -> None:
+    async def main() -> list[Value]:
+        layout = Layout(device="rtu", scan="", points=[Point(device="rtu", tag="tap", type=ValueType.INT)])
+        values = SimulatedValues({layout: [lambda _second: 9]}, clock=PlantClock(), every_ns=10**9)
+        values.move()
+        steps = (2, Operation.RAISE), (1, Operation.LOWER)
+        return [
+            (await values.command("rtu", "tap", code, issuer="", action=Action(step))).value
+            for code, step in steps
+        ]
+
+    assert run(main()) == [10, 9]
+
+
 async def is_confirmed(master: Master, type_id: int, address: int, *elements: int) -> bool:
     master.request(type_id, *elements, address=address)
     (response,) = await master.wait_for_responses(type_id, CON)
@@ -154,10 +170,10 @@ def test_step_on_a_register_stops_only_its_commands(tmp_path: Path) -> None:
         alarms = site.gateway._ports.service(Alarms)
         assert alarms is not None
         assert "d1/relay on scada, whose commands are rejected" in str(alarms.current())
-        audited = "".join(path.read_text() for path in tmp_path.rglob("audit/*") if path.is_file())
-        assert "cannot be raised or lowered" in audited
 
-    run_with_server(tmp_path, work, exposed=EXPOSED)
+    run_with_server(tmp_path, work, exposed=EXPOSED + "alarms: {}\n")
+    audited = "".join(path.read_text() for path in tmp_path.rglob("audit/*") if path.is_file())
+    assert "cannot be raised or lowered" in audited
     checked = CliRunner().invoke(cli, ["check", str(sites[0].config)])
     assert checked.exit_code == 0
     assert "d1/relay on scada, whose commands are rejected because" in checked.output
