@@ -86,6 +86,11 @@ writing:
   read-back: {status: done, proof: [tests/drivers/modbus/test_write.py]}
   set-points are queued, or only the latest is kept: {status: done, proof: [tests/pipeline/commands/test_point_queue.py]}
   writes are never retried blindly: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
+  command addresses and pairs of coils: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
+  read-modify-write on a device that applies writes late: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
+  a pulse ends after an outage, an inhibit, a reload or a kill: {status: done, proof: [tests/drivers/modbus/test_pulses.py]}
+  another gateway of a cluster ends a pulse: {status: todo, why: "the end is stored only on the gateway that began the pulse"}
+  only the written tag is read after a write: {status: todo, why: "the device's whole scan class is read"}
   writes take priority over reads: {status: done, proof: [tests/drivers/modbus/test_write.py]}
   broadcast (unit 0 on a serial line): {status: done, how: "write-only tags; the result is unknown, because no device confirms it", proof: [tests/drivers/modbus/test_transport.py]}
 
@@ -96,6 +101,8 @@ server:
   device identification split into responses of 253 bytes: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
   allowed addresses, number of connections, idle timeout: {status: done, proof: [tests/aio/test_listener.py, tests/system/test_server_transports.py]}
   no rejection prompts the client to retry a write: {status: done, how: "the server never returns exception 6; a rejection by the device or its driver gives exception 4", proof: [tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_line_server.py]}
+  conversion by kind, shared registers, held values, points that are only commands: {status: done, proof: [tests/drivers/modbus/test_server_commands.py]}
+  a step position in a register that it shares with other points: {status: todo, why: "a code that equals the position counts as unchanged and is not sent"}
   the response to a write reports its result: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
 
 diagnosis:
@@ -106,6 +113,7 @@ diagnosis:
 tools:
   simulator, every transport, every shipped map: {status: done, proof: [tests/drivers/modbus/tools/test_simulate.py, tests/drivers/modbus/test_simulator_units.py, tests/drivers/modbus/test_simulator_maps.py]}
   the driver reports no wrong value under any injected fault: {status: done, proof: [tests/drivers/modbus/tools/test_simulator_driver.py, tests/drivers/modbus/tools/test_simulator_faults.py]}
+  simulated command addresses: {status: todo, why: "the simulator has only the addresses that tags read"}
   simulated device files, queues and diagnostics: {status: todo, why: "the simulator has the four tables and functions 17 and 43/14; on serial lines also 8, 11 and 12"}
   serial line timing on a pseudo-terminal: {status: exempt, why: "a pseudo-terminal delivers bytes immediately; only the silent interval before a response is preserved"}
   scan: {status: done, proof: [tests/drivers/modbus/tools/test_survey.py, tests/drivers/modbus/tools/test_probe.py]}

@@ -148,12 +148,25 @@ class DraftBuilder:
         draft = self.draft
         draft.devices = {name: device for name, device in draft.devices.items() if device.tags}
         draft.templates = {name: template for name, template in draft.templates.items() if template.tags}
+        for device in (*draft.devices.values(), *draft.templates.values()):
+            for tag in device.tags.values():
+                _queue_bool(tag.keys)
         used = {device.keys["link"] for device in draft.devices.values()}
         draft.links = {name: link for name, link in draft.links.items() if name in used}
         scans = {tag.keys.get("scan") for device in draft.devices.values() for tag in device.tags.values()}
         draft.scans = {name: period for name, period in draft.scans.items() if name in scans}
         draft.remarks.sort(key=lambda remark: remark.place)
         return draft
+
+
+def _queue_bool(keys: dict[str, Any]) -> None:
+    """Add `queue` to a writable bool, so that "off" can follow "on" at once."""
+    if "write" in keys:
+        nowhere = Tree(FilePosition("", 1, 1))
+        data = {key: value for key, value in keys.items() if key not in _REPEATED}
+        model, _ = validate(ModbusTag, nowhere, data, nowhere.place)
+        if model is not None and model.is_plain_bool:
+            keys["write"] = {**keys["write"], "queue": "every"}
 
 
 def _validation_error(keys: Mapping[str, Any]) -> str | None:
