@@ -141,6 +141,7 @@ def test_a_device_of_every_protocol_is_added_with_its_link(open_page, erik):
         "mqtt": {"link.url": "mqtt://127.0.0.1:6", "topic": "sensors/a"},
         "http": {"link.url": "http://127.0.0.1:8/status.json"},
         "snmp": {"link.host": "127.0.0.1:11"},
+        "memory": {},
         "rtos": {"link.host": "127.0.0.1:5"},
         "sparkplug": {"link.url": "mqtt://127.0.0.1:7", "group": "north", "node": "edge"},
     }
@@ -154,6 +155,12 @@ def test_a_device_of_every_protocol_is_added_with_its_link(open_page, erik):
     save(page, {"name": "second", "link": "a-modbus", "unit": "2"})
     assert drafted(erik, "devices", "second") == {"link": "a-modbus", "unit": 2}
     assert drafted(erik, "links", "second") is None
+    page = open_page("erik", "devices/a-memory")
+    page.click("button:has-text('Add tag')")
+    page.wait_for_selector(f"{FORM} form")
+    save(page, {"name": "limit", "type": "float", "write": True})
+    assert drafted(erik, "devices", "a-memory", "tags", "limit")["type"] == "float"
+    assert drafted(erik, "devices", "a-memory", "tags", "limit", "write") == {"queue": "every"}
 
 
 def test_an_error_is_shown_at_its_field_and_the_input_is_kept(open_page, erik):

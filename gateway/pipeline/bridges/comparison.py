@@ -43,7 +43,8 @@ class Comparison:
             return False
         reading = self._read(target.device, target.tag)
         has_value = self._device_has(target.device, target.tag, desired.value)
-        if has_value is None or reading is None or (active.doubt and reading.monotonic_ns <= active.doubt_ns):
+        needs_new = active.doubt & (Doubt.UNANSWERED | Doubt.RETURNED)
+        if has_value is None or reading is None or (needs_new and reading.monotonic_ns <= active.doubt_ns):
             waited_ns = now_ns - max(active.doubt_ns, online_ns)
             return _apply_no_reading(active, desired, waited_ns, now_ns)
         if has_value:

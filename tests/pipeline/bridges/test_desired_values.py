@@ -36,7 +36,7 @@ templates:
       switch: {at: 2, type: single}
       double: {at: 3, type: double}
       step: {at: 4, type: step}
-      pulse: {at: 5, type: single, write: {qualifier: short}}
+      pulse: {at: 5, type: single, write: {qualifier: 1}}
       ok: {at: 6, type: scaled}
 devices:
   a: {link: station, common_address: 1, use: t}
@@ -310,7 +310,7 @@ def test_check_and_explain_name_the_conversion(tmp_path):
         (step,) = downstream_steps(compiled, compiled.site.bridge[0].points[0].source, 1, q.GOOD)
         return step.how, step.value
 
-    assert explained(compiled_bridge(tmp_path, "double", "switch")) == ("→ b/switch, as a switch", "false")
+    assert explained(compiled_bridge(tmp_path, "double", "switch")) == ("→ b/switch, as a switch", False)
     stopped = compiled_bridge(tmp_path, "step", "step")
     assert "not written, because a step position can only be raised" in explained(stopped)[0]
     assert "1 (lower), 2 (raise)" in stopped.site.stopped_mappings()[0].expected
