@@ -103,7 +103,8 @@ class Pulses:
         begun: asyncio.Future[Failure | None] = asyncio.get_running_loop().create_future()
         self._timed.add(output)
         task = self._occupy(output, self._pulse(self._store, command, output, duration_ns, begun))
-        await asyncio.wait([begun, task], return_when=asyncio.FIRST_COMPLETED)
+        awaited: list[asyncio.Future[Any]] = [begun, task]
+        await asyncio.wait(awaited, return_when=asyncio.FIRST_COMPLETED)
         if not begun.done():
             return Failure(Outcome.UNKNOWN, "the link stopped while the pulse began")
         return begun.result()

@@ -137,7 +137,10 @@ def test_writes_become_commands_and_report_their_outcome(
     until(lambda: client.read_coils(5, count=1, device_id=7).bits[:1] == [True], "the coil reads back")
     plant.stop()
     until(lambda: write(10, 7) == 11, "the device is gone")
-    assert [(record["target"], record["value"], record["outcome"]) for record in gateway.audit()][:10] == [
+    groups = [record for record in gateway.audit() if "values" in record]
+    assert [value["tag"] for value in groups[-1]["values"]] == ["d1/sp", "d1/far"]
+    singles = [record for record in gateway.audit() if "values" not in record]
+    assert [(record["target"], record["value"], record["outcome"]) for record in singles][:10] == [
         ("d1/sp", 1500, "accepted"), ("d1/sp", 1500, "verified"),
         ("d1/sp", 1600, "accepted"), ("d1/sp", 1600, "verified"),
         ("d1/sp", 5, "accepted"), ("d1/sp", 5, "verified"),
@@ -150,9 +153,7 @@ def test_writes_become_commands_and_report_their_outcome(
     ]  # fmt: skip
     assert "4000 is above 3000" in rejected[0]["reason"]
     assert {record["issuer"] for record in [*gateway.audit(), *rejected]} == {"hmi:127.0.0.1"}
-    assert all(record["outcome"] != "verified" for record in gateway.audit() if record["value"] == 7), (
-        "it was gone"
-    )
+    assert all(record["outcome"] != "verified" for record in singles if record["value"] == 7), "it was gone"
 
 
 def test_mbpoll_reads_and_writes_it(plant: Plant, served: tuple[Gateway, ModbusTcpClient]) -> None:

@@ -158,3 +158,13 @@ def test_values_are_served_by_kind_and_quality(tmp_path, kind, keys, value, qual
     image = Image([layout])
     image.update(Batch(layout=layout, values=(value,), quality=quality, received_ns=1, monotonic_ns=1))
     assert table.read(0, 1, image.snapshot, 1) == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "keys", "written"),
+    [("double", "at: 'co:0'", (False, True)), ("double", REGISTER, (1, 2)), ("step", REGISTER, (1, 2))],
+)
+def test_double_points_and_steps_get_their_codes(tmp_path, kind, keys, written):
+    (tmp_path / "gateway.yaml").write_text(HEAD + STATION % (kind + ", write: {}", keys + ", write: true"))
+    (table,) = compile_site(load(tmp_path, kinds())).servers["hmi"].units[1].maps.values()
+    assert [table.points()[0].conversion.from_wire(value) for value in written] == [1, 2]
