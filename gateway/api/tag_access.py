@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final
 
+import msgspec
+
 from gateway.aio.threads import Worker
 from gateway.api.handlers import bad_request, complete_future
 from gateway.api.http_commands import UNFINISHED, HttpCommands
@@ -14,7 +16,8 @@ from gateway.api.query import audit_name, parameters, printable
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.api.tag_lookup import complete_name, select_tags, unknown_tag_message
-from gateway.core.command import CommandResult, RefusalCause
+from gateway.core.command import SET, CommandResult, RefusalCause
+from gateway.core.conversion import step_operation
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.point_kind import PointKind
 from gateway.core.role import Role
@@ -122,7 +125,8 @@ class TagAccess:
                 raise ApiError(400, f"found {quote_input(fields['tag'])}, expected one tag: DEVICE/TAG")
             layouts = self._layouts()
             raise ApiError(404, await self._worker.run(lambda: unknown_tag_message(fields["tag"], layouts)))
-        command = _parse_command(point, self._commands.kind_of(point), fields, identity)
+        kind = self._commands.kind_of(point)
+        command = _parse_command(point, kind, fields, identity)
         future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
 
         def done(code: int | None, result: CommandResult) -> None:
@@ -135,11 +139,21 @@ class TagAccess:
                 requested=to_json_value(command.value) if isinstance(command, ParsedCommand) else None,
                 value=to_json_value(result.value),
                 unit=point.unit,
+                operation=_describe_operation(command, kind) or msgspec.UNSET,
             )
             complete_future(future, json_response(body))
 
         self._commands.submit(command, f"terminal:{audit_name(request.caller.name, claimed)}", done=done)
         return await future
+
+
+def _describe_operation(command: ParsedCommand | RejectedCommand, kind: PointKind) -> str:
+    if isinstance(command, RejectedCommand):
+        return ""
+    if command.action != SET:
+        return str(command.action)
+    step = step_operation(command.value) if kind is PointKind.STEP else None
+    return "" if step is None else step.value
 
 
 def _parse_command(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from datetime import datetime
 from typing import TYPE_CHECKING, Final, Literal
 
 import click
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
     from rich.text import Text
 
-    from gateway.pipeline.views.source import ComponentStatus, Status
+    from gateway.pipeline.views.source import ComponentStatus, FailedCommand, Status
 
 TIMEOUT_S: Final = 10.0
 EXIT_CODES: Final = {"ok": 0, "degraded": 1, "down": 1, "unreachable": 3}  # click uses 2
@@ -58,6 +59,7 @@ class StatusReport(msgspec.Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     components: tuple[ComponentStatus, ...] = ()
     config_errors: tuple[str, ...] = ()  # why the last reload was rejected
+    failed_commands: tuple[FailedCommand, ...] = ()  # newest first; they do not affect `state`
 
 
 def summarise_status(status: Status) -> StatusReport:
@@ -74,6 +76,7 @@ def summarise_status(status: Status) -> StatusReport:
         warnings=health.warnings,
         components=status.components,
         config_errors=status.config_errors,
+        failed_commands=status.commands.failures,
     )
 
 
@@ -106,6 +109,19 @@ def render(report: StatusReport) -> Iterator[RenderableType]:
         yield Text()
         yield Text("The last reload was rejected; the previous configuration stays active", style="yellow")
         yield Padding(Text("\n".join(report.config_errors)), (0, 0, 0, 2), expand=False)
+    if report.failed_commands:
+        yield Text()
+        yield Text("Failed commands of the last 24 hours", style="yellow")
+        for failure in report.failed_commands:
+            yield Text(f"  {_describe_failure(failure)}")
+            yield Padding(Text(f"{failure.outcome}: {failure.reason}"), (0, 0, 0, 4), expand=False)
+
+
+def _describe_failure(failure: FailedCommand) -> str:
+    time = failure.time and f"{datetime.fromisoformat(failure.time).astimezone():%H:%M:%S}"
+    request = f" ({failure.request})" if failure.request else ""
+    repeats = f", {count(failure.count)} times" if failure.count > 1 else ""
+    return f"{time}  {failure.tag}{request} from {failure.issuer}{repeats}"
 
 
 def _table(listed: Sequence[ComponentStatus], quiet: Sequence[ComponentStatus]) -> Iterator[Text]:

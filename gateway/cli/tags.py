@@ -134,20 +134,40 @@ def _local_time(time: str) -> str:
 @click.argument("tag", shell_complete=partial(_complete_tag, writable=True))
 @click.argument("value")
 @click.option("--id", "identity", default="", help="Command ID. A repeated ID is not executed again.")
+@click.option("--pulse", "is_pulse", is_flag=True, help="Pulse the output instead of setting it.")
+@click.option(
+    "--duration", metavar="SECONDS", type=float, help="Duration of the pulse. Default: as configured."
+)
 @BY_OPTION
 @state_option()
 @json_option
-def write(tag: str, value: str, identity: str, by: str, state: Path | None) -> None:
+def write(
+    tag: str,
+    value: str,
+    identity: str,
+    by: str,
+    state: Path | None,
+    *,
+    is_pulse: bool,
+    duration: float | None,
+) -> None:
     """Write VALUE to TAG (DEVICE/TAG), and wait for the outcome.
 
-    VALUE is a number in the tag's unit, on or off, a label, a text, hexadecimal bytes, or JSON for an array
-    or structure. The command passes the same checks as any other, and is audited.
+    VALUE is a number in the tag's unit, on or off, raise or lower, a label, a text, hexadecimal bytes, or
+    JSON for an array or structure. The command passes the same checks as any other, and is audited.
 
     The exit code is 0 if the value was written, 1 if nothing was changed, 3 if the gateway is unreachable,
     and 4 if the outcome is unknown.
     """
     _require_text(tag, value, identity, by)
-    result = _send({"tag": tag, "value": value, "id": identity, "by": by}, state)
+    fields = {"tag": tag, "value": value, "id": identity, "by": by}
+    if is_pulse:
+        fields["op"] = "pulse"
+    if duration is not None:
+        if not is_pulse:
+            raise click.UsageError("found --duration without --pulse, expected --pulse as well")
+        fields["duration"] = str(duration)
+    result = _send(fields, state)
     code, meaning = _OUTCOMES.get(result.outcome, (EXIT_OUTCOME_UNKNOWN, "it may have been written"))
     if not result.is_final:
         code, meaning = EXIT_OUTCOME_UNKNOWN, f"still in progress with the ID {result.id}"
@@ -159,7 +179,7 @@ def write(tag: str, value: str, identity: str, by: str, state: Path | None) -> N
         # The device may have received a rounded value, so only one that was read back is shown as the tag's.
         is_read = result.outcome == "verified" and result.value is not None
         shown = f"{_format_value(result.value if is_read else result.requested)} {result.unit}".rstrip()
-        subject = f"{tag} = {shown}" if is_read else f"{tag}: requested {shown}"
+        subject = f"{tag} = {shown}" if is_read else f"{tag}: requested {result.operation or shown}"
         emit(result, f"{subject}: {result.outcome} ({meaning})")
     raise SystemExit(code)
 

@@ -27,6 +27,7 @@ journal:
 #     unit: 1
 #     tags:
 #       speed: {at: 40101, type: float32, order: CDAB, unit: rpm, deadband: 0.5}
+#       # run: {at: "co:0", write: {queue: every}}   # writable; with queue, "off" can follow "on" at once
 #
 # uplinks:
 #   plant:

@@ -84,7 +84,7 @@ OutOfRangeField = Annotated[
 class Write(Model):
     """Makes a tag writable and defines how it is written."""
 
-    form_hints: ClassVar[FormHints] = FormHints(common=("min", "max"))
+    form_hints: ClassVar[FormHints] = FormHints(common=("min", "max"), initial={"queue": "every"})
 
     expr: Text | None = Field(
         None,

@@ -63,6 +63,8 @@ def test_write_reaches_the_device_once_and_is_audited(site):
         (("d1/mode", "aut"), 1, "one of 'stop', 'auto'"),
         (("d1/level", "1"), 1, "nothing was changed"),
         (("d1/spp", "1"), 1, "did you mean 'd1/sp'?"),
+        (("d1/pump", "on", "--pulse", "--duration", "0.5"), 1, "found the operation pulse, expected set"),
+        (("d1/pump", "on", "--duration", "0.5"), 2, "without --pulse"),
         (("d1/*", "1"), 1, "expected one tag"),
         (("d1/name", "--jsno"), 2, "No such option"),
     ],
@@ -72,6 +74,11 @@ def test_invalid_write_changes_nothing(site, words, code, message):
     done = site.run("write", *words)
     assert (done.returncode, done.stdout, len(site.plant.writes)) == (code, "", before)
     assert message in done.stderr
+
+
+def test_status_lists_a_failed_command(site):
+    site.run("write", "d1/sp", "92")
+    assert "d1/sp (92.0) from terminal:" in site.run("status").stdout
 
 
 def test_write_distinguishes_no_gateway_from_a_lost_response(tmp_path):

@@ -84,3 +84,15 @@ def test_the_alarm_page_warns_and_shows_the_value_that_raised_an_alarm(tmp_path:
     text = page_text(tmp_path, "/alarms", alarms=[cleared], warnings=[WARNING])
     assert WARNING in text
     assert "raised at 1234570, limit 1234567" in text
+
+
+def test_failed_commands_are_listed(tmp_path: Path) -> None:
+    failure = {
+        "time": "2026-05-01T12:00:00.000Z",
+        "tag": "oven/sp",
+        "issuer": "uplink:scada",
+        "request": "50",
+    }
+    failure |= {"outcome": "rejected", "reason": "too low", "count": 3}
+    text = page_text(tmp_path, commands={"failures": [failure]})
+    assert "oven/sp rejected: too low 50, sent by uplink:scada; the last of 3" in text

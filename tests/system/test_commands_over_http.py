@@ -132,6 +132,15 @@ def test_response_is_sent_after_read_back(rig: Rig) -> None:
     assert {line["issuer"] for line in lines} == {"http:hmi"}
 
 
+def test_several_values_are_written_in_order(rig: Rig) -> None:
+    values = [{"tag": "sp", "v": "1200"}, {"tag": "pump", "v": "off"}]
+    code, body, _ = rig.send_request("POST", "/v1/commands", {"device": "d1", "values": values})
+    assert (code, [value["outcome"] for value in body["values"]]) == (200, ["verified", "sent"])
+    assert [value for *_, value in rig.plant.writes[-2:]] == [1200, 0]
+    assert rig.send_request("GET", f"/v1/commands?id={body['id']}").said["values"] == body["values"]
+    assert rig.send_request("POST", "/v1/commands", {"values": values}, token="0" * 32).code == 401
+
+
 def test_bare_value_is_accepted_as_a_command(rig: Rig) -> None:
     code, body, _ = rig.send_request("POST", "/v1/commands/d1/pump", True)
     assert (code, body["outcome"]) == (200, "sent")
@@ -243,7 +252,7 @@ def test_same_origin_command_is_accepted(rig: Rig) -> None:
 def test_other_methods_and_queries_are_rejected(rig: Rig) -> None:
     assert rig.send_request("GET", SP).code == 405
     assert rig.send_request("PUT", SP, 1).header["allow"] == "POST"
-    assert rig.send_request("POST", "/v1/commands", 1).code == 405
+    assert rig.send_request("POST", "/v1/commands", 1).code == 400
     assert rig.send_request("POST", f"{SP}?v=1", 1).code == 400
     assert rig.send_request("GET", "/v1/commands").code == 400
     assert rig.send_request("GET", "/v1/commands?id=never").code == 404

@@ -301,6 +301,15 @@ def test_host_writes_permitted_tags_and_sees_device_deaths_and_births(
         reasons = " ".join(str(line) for line in gateway.audit("refused"))
         assert re.search("no rule of `commands` covers d1/pump", reasons)
         assert "expected a metric of d1" in reasons
+        until(
+            lambda: any(
+                (metric["name"], str(metric["value"])) == ("Gateway/Failed Commands", "3")
+                for message in host.follow()
+                if message["kind"] == "NDATA"
+                for metric in message["values"]
+            ),
+            "the count of failures in an NDATA",
+        )
         mark = len(host.said)
         plant.stop()
         host.await_kind("DDEATH", since=mark)

@@ -131,7 +131,7 @@ def _keys(obj: EdsObject, data_type: DataType, factor: str) -> tuple[dict[str, A
     if scale != 1:
         other = {"min": "max", "max": "min"}
         limits = {other[key] if scale < 0 else key: limit * scale for key, limit in limits.items()}
-    keys["write"] = limits
+    keys["write"] = {**limits, "queue": "every"} if data_type.kind == "bool" else limits
     return keys, guesses
 
 

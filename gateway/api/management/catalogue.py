@@ -9,7 +9,9 @@ from typing import Final
 
 from gateway.api.management.wire import Catalogue, GroupInfo, TagInfo
 from gateway.config.site import Site
+from gateway.core.command import Operation
 from gateway.core.point import Layout, Point, ValueType
+from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
 from gateway.pipeline.commands.checks import Writable
 
 DECIMALS_MAX: Final = 6
@@ -54,7 +56,17 @@ def _tag(point: Point, writables: Mapping[str, Writable]) -> TagInfo:
         role="operator" if writable is None else writable.role.word,
         low=None if writable is None else _max_limit(writable.low, point.low),
         high=None if writable is None else _min_limit(writable.high, point.high),
+        commands={} if writable is None else _commands(writable),
     )
+
+
+def _commands(writable: Writable) -> dict[str, str]:
+    point = writable.point
+    if point.type is ValueType.INT and writable.command_kind is PointKind.STEP:
+        return {str(STEP_CODES[Operation.RAISE]): "Raise", str(STEP_CODES[Operation.LOWER]): "Lower"}
+    if point.type is ValueType.INT and writable.command_kind is PointKind.DOUBLE and not point.labels:
+        return {str(DOUBLE_ON): "Switch on", str(DOUBLE_OFF): "Switch off"}
+    return {}
 
 
 def decimals_of(point: Point) -> int | None:

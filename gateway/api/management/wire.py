@@ -110,6 +110,7 @@ class TagInfo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     role: str = "operator"  # role that a user needs to write the tag
     low: float | None = None  # lowest value that can be written
     high: float | None = None
+    commands: dict[str, str] = {}  # for a double point or a step position: the command for each value
 
 
 class GroupInfo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -68,6 +68,7 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         "disk_used": 1 - machine["disk_free_bytes"] / machine["disk_bytes"],
         "memory_used": machine["memory_used_bytes"] / machine["memory_bytes"],
         "full": USAGE_WARNING_RATIO,
+        "failed_commands": status.get("commands", {}).get("failures", ()),
         "notices": [_split_notice(notice) for notice in reversed(status["notices"])],
     }
 

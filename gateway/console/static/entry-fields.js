@@ -35,11 +35,16 @@ function alternatives(shape, { groups }) {
     ways.push({
       title: variant.title || (isAlone ? "details" : fields.slice(0, 2).map(({ key }) => key).join(", ")),
       fits: (value) => isMapping(value) && (isAlone || Object.keys(value).every((key) => fields.some((field) => field.key === key))),
-      build: (value, options) => groupControl(fields, value, { ...options, prefix: `${options.name}.`, inherited: isMapping(options.fallback) ? options.fallback : {} }),
+      build: (value, options) => groupControl(fields, value ?? (shape.is_optional && isAlone && !options.fallback && !options.context.isBulk ? initialValues(fields) : value), { ...options, prefix: `${options.name}.`, inherited: isMapping(options.fallback) ? options.fallback : {} }),
       isGroup: true,
     });
   }
   return ways;
+}
+
+/** Returns the keys that are written when the user switches an optional group on. A bulk edit would overwrite them. */
+function initialValues(fields) {
+  return Object.fromEntries(fields.filter((field) => field.initial !== undefined).map((field) => [field.key, field.initial]));
 }
 
 function controlFor(shape, value, options) {

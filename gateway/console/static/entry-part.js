@@ -24,7 +24,7 @@ export class Part {
    */
   constructor(form, { entry = null, parent, layout, shape = null, choices = [], chooser = null, prefix = "", preset = {}, hasName = false, name, fixed = () => ({}), inherited, override = false }) {
     Object.assign(this, { form, entry, parent, layout, shape, choices, chooser, prefix, fixed, inherited, override });
-    this.context = { groups: form.forms.groups, secrets: form.secrets, namesOf: (kinds) => namesOf(form.forms, kinds), owner: () => this.path().filter((part) => part !== "").join("-") };
+    this.context = { isBulk: choices[0]?.group === "bulk", groups: form.forms.groups, secrets: form.secrets, namesOf: (kinds) => namesOf(form.forms, kinds), owner: () => this.path().filter((part) => part !== "").join("-") };
     const { name: presetName, ...values } = preset;
     this.nameField = hasName ? fieldFor(NAME, entry ? String(entry.path.at(-1)) : presetName, { name: `${prefix}name`, context: this.context }) : null;
     this.name = name ?? (() => this.nameField?.read() ?? "");

@@ -25,7 +25,7 @@ export function attachWriteDialog(writeDialog, tag) {
   let isInFlight = false;
   const isTyped = form.querySelector("input[type=number]") !== null;
   let preview = {}; // `written` is what the device gets for `value`: undefined until the gateway responds, null if unknown
-  let sentText; // the value of the last command, as displayed
+  let sentText; // the last command, as displayed
   let submitted; // a value for which Enter was pressed before its preview arrived
 
   /** Returns the value that the user entered, or undefined if there is none. */
@@ -37,6 +37,9 @@ export function attachWriteDialog(writeDialog, tag) {
     if (tag.dataset.type === "float") return Number(text.replace(",", "."));
     return text;
   };
+
+  /** Returns the name of the chosen command, such as "Raise", if its value is only a code. */
+  const chosenCommand = () => form.querySelector("input:checked")?.dataset.command;
 
   /** Ask the gateway how the driver rounds a value. */
   const requestPreview = async (value) => {
@@ -66,8 +69,8 @@ export function attachWriteDialog(writeDialog, tag) {
     if (written === null) note = " (may be rounded to the device's step)";
     else if (hasValue && text !== textOf(value)) note = ` (${textOf(value)} is rounded to the device's step)`;
     confirm.disabled = !isValid || isInFlight;
-    confirm.textContent = hasValue ? `Set to ${text}` : "Set";
-    summary.textContent = hasValue ? `${textOf(was)} → ${text}${note}` : "";
+    confirm.textContent = chosenCommand() ?? (hasValue ? `Set to ${text}` : "Set");
+    summary.textContent = hasValue && !chosenCommand() ? `${textOf(was)} → ${text}${note}` : "";
   };
 
   const onLiveValue = () => {
@@ -92,7 +95,8 @@ export function attachWriteDialog(writeDialog, tag) {
     const written = isTyped ? preview.written ?? value : value;
     const id = `web-${crypto.getRandomValues(new Uint32Array(3)).join("-")}`;
     isInFlight = true;
-    sentText = textOf(written);
+    const command = chosenCommand();
+    sentText = command ?? `set to ${textOf(written)}`;
     updateForm();
     const completion = api("POST", `commands/${path}`, { value, id, was }).then(
       (response) => response,
@@ -109,7 +113,7 @@ export function attachWriteDialog(writeDialog, tag) {
     isInFlight = false;
     was = valueAt(tag)?.value;
     if (outcome === "verified" || outcome === "sent") {
-      was = written;
+      if (!command) was = written;
       if (enteredValue() === value) form.reset(); // prevents a second write, but keeps a value that was typed since
     }
     updateForm();
@@ -123,7 +127,7 @@ export function attachWriteDialog(writeDialog, tag) {
     submitted = undefined;
     steps.replaceChildren();
     // The remaining steps of a command in flight must not look like the result of the next one.
-    if (isInFlight) steps.appendChild(document.createElement("li")).textContent = `Previous command: set to ${sentText}`;
+    if (isInFlight) steps.appendChild(document.createElement("li")).textContent = `Previous command: ${sentText}`;
     requestAnimationFrame(updateForm);
   });
   form.addEventListener("input", () => {

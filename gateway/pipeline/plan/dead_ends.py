@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Protocol, runtime_checkable
 
 from gateway.core.errors import Problem
+from gateway.pipeline.plan.command_advice import unqueued_bools
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.planners import Planners
 
@@ -32,6 +33,7 @@ def dead_ends(compiled: Compiled) -> Iterator[Problem]:
         if isinstance(link, LinkWithUnreadTags):
             yield from link.unread_tags()
     yield from site.stopped_mappings()
+    yield from unqueued_bools(compiled)
     planners = Planners(site)
     yield from planners.warnings(compiled.plans)
     yield from dict.fromkeys([*compiled.failures, *planners.failures])

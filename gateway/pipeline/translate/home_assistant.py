@@ -1,8 +1,8 @@
 """Home Assistant discovery messages, which make points appear there without configuration.
 
 Names and topics follow its MQTT documentation: "MQTT Discovery" with one payload per component, and the pages
-for sensor, binary_sensor, number, switch and select. A state that renders as `None` is unknown. A text sensor
-would display that word, so it is marked unavailable when its value is bad.
+for sensor, binary_sensor, number, switch, select and button. A state that renders as `None` is unknown. A
+text sensor would display that word, so it is marked unavailable when its value is bad.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.core.point import Point, ValueType
+from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
 from gateway.pipeline.translate.payload import Format, encode
 
 UNKNOWN: Final = "None"
@@ -70,6 +71,7 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     value_field: str = "v"
     quality_field: str = ""  # empty if the payload has no quality
     command_topic: str = ""  # empty if the point is read-only
+    command_kind: PointKind = PointKind.MEASUREMENT
     low: float | None = None  # lowest value that may be written
     high: float | None = None
     state_class: str | None = None  # None: derived from the unit
@@ -90,23 +92,12 @@ def discovery(settings: DiscoverySettings, entity: Entity) -> tuple[str, bytes] 
     component, options = _component(entity)
     point = entity.point
     name = identifier(point.name)
-    device: dict[str, Any] = {
-        "identifiers": [f"{settings.node}_{identifier(point.device)}"],
-        "name": point.device,
-    }
-    if "template" in entity.attributes:
-        device["model"] = entity.attributes["template"]
-    if "area" in entity.attributes:
-        device["suggested_area"] = entity.attributes["area"]
     payload: dict[str, Any] = {
         "name": point.description or point.tag,
         "unique_id": f"{settings.node}_{name}",
         "state_topic": entity.state_topic,
         **options,
-        "availability": [{"topic": settings.status_topic, "value_template": "{{ value_json.state }}"}],
-        "device": device,
-        "origin": {"name": "Edge Gateway"},
-        "qos": 1,
+        **_shared_options(settings, entity),
     }
     if component == "sensor" and (point.labels or point.type is ValueType.STRING):
         has_value = f"{_read(entity)} is not none" if entity.form is Format.JSON else "value"
@@ -121,13 +112,52 @@ def discovery(settings: DiscoverySettings, entity: Entity) -> tuple[str, bytes] 
     return f"{settings.prefix}/{component}/{settings.node}/{name}/config", encode(payload)
 
 
+def step_buttons(settings: DiscoverySettings, entity: Entity) -> dict[str, bytes]:
+    """Return the discovery messages, by topic, of the buttons that raise and lower a step position."""
+    if entity.command_kind is not PointKind.STEP or not entity.command_topic:
+        return {}
+    messages, point = {}, entity.point
+    for operation, code in STEP_CODES.items():
+        name = f"{identifier(point.name)}_{operation.value}"
+        payload = {
+            "name": f"{point.description or point.tag} {operation.value}",
+            "unique_id": f"{settings.node}_{name}",
+            "command_topic": entity.command_topic,
+            "payload_press": str(code),
+            **_shared_options(settings, entity),
+        }
+        messages[f"{settings.prefix}/button/{settings.node}/{name}/config"] = encode(payload)
+    return messages
+
+
+def _shared_options(settings: DiscoverySettings, entity: Entity) -> dict[str, Any]:
+    point = entity.point
+    device: dict[str, Any] = {
+        "identifiers": [f"{settings.node}_{identifier(point.device)}"],
+        "name": point.device,
+    }
+    if "template" in entity.attributes:
+        device["model"] = entity.attributes["template"]
+    if "area" in entity.attributes:
+        device["suggested_area"] = entity.attributes["area"]
+    return {
+        "availability": [{"topic": settings.status_topic, "value_template": "{{ value_json.state }}"}],
+        "device": device,
+        "origin": {"name": "Edge Gateway"},
+        "qos": 1,
+    }
+
+
 def _component(entity: Entity) -> tuple[str, dict[str, Any]]:
     """Return the Home Assistant component for a point and its component-specific options."""
     point, is_written = entity.point, bool(entity.command_topic)
+    is_written &= entity.command_kind is not PointKind.STEP  # see `step_buttons`
     if point.type is ValueType.BOOL:
         return _bool_component(entity, is_written=is_written)
     if point.labels:
         return _enum_component(entity, is_written=is_written)
+    if is_written and entity.command_kind is PointKind.DOUBLE:
+        return "switch", _double_point_options(entity)
     options: dict[str, Any] = {"value_template": f"{{{{ {_value(entity)} }}}}"}
     if point.type is ValueType.STRING:
         return "sensor", options
@@ -165,6 +195,20 @@ def _bool_component(entity: Entity, *, is_written: bool) -> tuple[str, dict[str,
         return "binary_sensor", options | {"payload_on": on, "payload_off": off}
     commands = {"command_topic": entity.command_topic, "payload_on": "true", "payload_off": "false"}
     return "switch", options | commands | {"state_on": on, "state_off": off}
+
+
+def _double_point_options(entity: Entity) -> dict[str, Any]:
+    """Return the options of a double point's switch. The intermediate and faulty states are unknown."""
+    on, off = str(DOUBLE_ON), str(DOUBLE_OFF)
+    state = f"({_read(entity)} | string)"
+    return {
+        "value_template": f"{{{{ {state} if {state} in ('{off}', '{on}') else {_literal(UNKNOWN)} }}}}",
+        "command_topic": entity.command_topic,
+        "payload_on": on,
+        "payload_off": off,
+        "state_on": on,
+        "state_off": off,
+    }
 
 
 def _enum_component(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:

@@ -31,3 +31,4 @@ class WriteResult(msgspec.Struct, frozen=True, kw_only=True):
     requested: PlainValue = None  # null if the text is not a value of the tag
     value: PlainValue = None  # the value that was read back
     unit: str = ""
+    operation: str | msgspec.UnsetType = msgspec.UNSET  # raise, lower or a pulse; absent for set

@@ -10,7 +10,7 @@ from gateway.core.point import Layout
 from gateway.pipeline.commands.rules import command_spec
 from gateway.pipeline.plan.rules import map_input_of
 from gateway.pipeline.plan.subscriptions import rule_subscription
-from gateway.pipeline.translate.home_assistant import DiscoverySettings, Entity, discovery
+from gateway.pipeline.translate.home_assistant import DiscoverySettings, Entity, discovery, step_buttons
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import attributes_of
 from gateway.pipeline.translate.payload import Format
@@ -55,6 +55,7 @@ def build_discovery(
                     value_field=_field(rule.model, "value"),
                     quality_field=_field(rule.model, "quality"),
                     command_topic=commands.get(point.name, "") if write else "",
+                    command_kind=tag.traits().command_kind,
                     low=write.min if write else None,
                     high=write.max if write else None,
                     state_class=overrides.state_class if overrides else None,
@@ -64,6 +65,7 @@ def build_discovery(
                 # the first rule that publishes a point wins
                 if message is not None and point.name not in seen:
                     messages[message[0]] = message[1]
+                    messages |= step_buttons(settings, entity)
                 seen.add(point.name)
     return messages, DiscoveryConsumer(
         own=f"{settings.prefix}/+/{settings.node}/+/config", birth=listener.birth

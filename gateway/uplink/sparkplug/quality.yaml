@@ -51,7 +51,7 @@ node:
   rebirth on request: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node_commands.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/test_sparkplug_node.py]}
   STATE of the primary host: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/test_sparkplug_node.py]}
   STATE in the Sparkplug 2.2 format: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_old_state.py, tests/system/test_cloud_services.py], how: "with a scripted host"}
-  a DCMD with more than 64 metrics: {status: exempt, why: "only 64 commands can be in progress, and a partly executed DCMD has no response to report it"}
+  a DCMD with more than 64 metrics: {status: exempt, why: "it is rejected as a whole, which the log and the node's metrics report"}
   metrics of the node itself (NDATA): {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_uplink.py]}
   DCMD writes tags that a rule allows, with all checks: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node_commands.py, tests/system/test_sparkplug_node.py]}
   renamed metrics, metrics in folders: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node.py, tests/system/test_sparkplug_node.py]}

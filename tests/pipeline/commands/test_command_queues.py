@@ -1,4 +1,4 @@
-"""In every protocol, only commands that set a number or a string are queued."""
+"""In every protocol, numbers and strings are queued, and plain bools that have a `queue` key."""
 
 from __future__ import annotations
 
@@ -40,7 +40,8 @@ devices:
       every: {at: "ao:0", write: {}}
       latest: {at: "ao:1", write: {queue: latest}}
       selected: {at: "ao:2", write: {mode: sbo, queue: latest}}
-      output: {at: "bo:0", write: {on: {op: pulse_on}}}
+      output: {at: "bo:0", write: {on: {op: pulse_on}, queue: every}}
+      sbo: {at: "bo:1", write: {mode: sbo, queue: every}}
   i:
     link: bay
     common_address: 1
@@ -55,7 +56,7 @@ expose: [{link: scada, points: {m/relay: {at: "bo:0", write: true}}}]
 """
 
 
-def test_switching_commands_are_never_queued_whatever_their_write_options(tmp_path: Path) -> None:
+def test_only_plain_bools_are_queued_among_switching_commands(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
     compiled = compile_site(load(tmp_path, kinds()))
     names_by_queue: dict[Queue, set[str]] = {}
@@ -63,8 +64,8 @@ def test_switching_commands_are_never_queued_whatever_their_write_options(tmp_pa
         if writable.point.writable:
             names_by_queue.setdefault(writable.queue, set()).add(writable.point.name)
     assert names_by_queue[Queue.EVERY] == {"m/every", "m/text", "m/part", "d/every", "i/every"}
-    assert names_by_queue[Queue.LATEST] == {"m/latest", "d/latest", "i/latest"}
+    assert names_by_queue[Queue.LATEST] == {"m/coil", "m/latest", "d/latest", "i/latest"}
     assert names_by_queue[Queue.NEVER] == {
-        "m/coil", "m/coils", "m/bit", "m/relay", "d/selected", "d/output",
+        "d/sbo", "m/coils", "m/bit", "m/relay", "d/selected", "d/output",
         "i/selected", "i/single", "i/double", "i/step",
     }  # fmt: skip

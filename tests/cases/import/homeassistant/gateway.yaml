@@ -21,7 +21,7 @@ devices:
       odd-3:            {at: "hr:304", type: int16, scan: every-15s}  # Odd 3
       Fault:            {at: "hr:110", bit: 0, scan: every-15s}
       pump-state:       {at: "di:14", scan: every-15s}  # Pump state
-      Pump:             {at: "co:13", write: {}, scan: every-15s}
+      Pump:             {at: "co:13", write: {queue: every}, scan: every-15s}
       Mode:             {at: "hr:20", type: uint16, enum: {1: "off", 3: "on"}, write: {verify: readback}, scan: every-15s}
       room-temperature: {at: "ir:117", type: int16, scale: 0.1, unit: "°C", scan: every-15s}  # Room temperature
       room-target:      {at: "hr:2782", type: int16, scale: 0.1, unit: "°C", write: {min: 10, max: 30}, scan: every-15s}  # Room target

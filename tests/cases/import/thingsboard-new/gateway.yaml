@@ -16,4 +16,4 @@ devices:
       "32float_read": {at: "hr:10", type: float32, order: DCBA, scan: every-5s, write: {}}
       string_read:    {at: "ir:0", type: string, length: 8, scan: every-5s}
       bits_read:      {at: "ir:5", type: bits, length: 16, scan: every-5s}
-      setCoil:        {at: "co:31", scan: every-5s, write: {}}
+      setCoil:        {at: "co:31", scan: every-5s, write: {queue: every}}

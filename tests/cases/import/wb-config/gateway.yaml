@@ -15,7 +15,7 @@ devices:
     bit_write: rmw
     tags:
       temp-1:  {at: "ir:0", type: int8, unit: "°C"}  # Temp 1
-      relay-1: {at: "co:1", write: {}}  # Relay 1
+      relay-1: {at: "co:1", write: {queue: every}}  # Relay 1
       Level:   {at: "hr:16", type: uint32, order: CDAB, scale: 0.01, unit: m, write: {}, scan: every-5s}
       Mode:    {at: "hr:18", type: uint16, bits: "4-5", write: {}}
   unit-3:

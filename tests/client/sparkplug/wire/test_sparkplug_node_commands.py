@@ -92,7 +92,7 @@ def test_rebirth_request_before_the_first_birth_is_ignored() -> None:
     [
         Metric(name="Node Control/Rebirth", datatype=11, boolean_value=False),
         Metric(name="Node Control/Reboot", datatype=11, boolean_value=True),
-        Metric(name="Node Control/Rebirth", datatype=3, int_value=1),
+        Metric(name="Node Control/Rebirth", datatype=3, int_value=2),
         Metric(alias=SPEED, datatype=11, boolean_value=True),
     ],
 )
@@ -145,10 +145,10 @@ def test_a_command_sets_a_point(alive: NodeRig, device: str, metric: Metric, tag
             f"found alias {SPEED} of speed with the name hours",
         ),
         (Metric(datatype=10, double_value=1.0), "found a metric without a name, expected a metric of pump"),
-        (Metric(name="hours", datatype=10, double_value=1.0), "found float (DOUBLE), expected int"),
-        (Metric(name="hours", datatype=11, boolean_value=True), "found bool (BOOLEAN), expected int"),
-        (Metric(name="running", datatype=3, int_value=1), "found int (INT32), expected bool"),
-        (Metric(name="speed", datatype=12, string_value="1"), "found str (STRING), expected float"),
+        (Metric(name="hours", datatype=10, double_value=1.5), "found 1.5, expected an integer"),
+        (Metric(name="hours", datatype=11, boolean_value=True), "found true, expected an integer"),
+        (Metric(name="running", datatype=3, int_value=2), "found 2, expected true or false"),
+        (Metric(name="speed", datatype=12, string_value="1,5"), "found '1,5', expected a number"),
         (Metric(name="speed", datatype=8, long_value=2**53 + 1), "found int (UINT64), expected float"),
         (Metric(name="speed", is_null=True), "found no value (DOUBLE), expected float"),
         (Metric(name="speed", datatype=16, dataset_value=DataSet()), "found DataSet (DATA_SET)"),

@@ -12,4 +12,4 @@ template:
     Sollwert:          {at: "hr:1", type: int16, scale: {factor: 0.1, offset: -5.5}, unit: "°C", write: {min: 10, max: 30.5}}
     Energie:           {at: "ir:9", type: float32, unit: kWh}  # guessed: byte order
     storung:           {at: "hr:19", bit: 3}  # Störung; guessed: address
-    Pumpe:             {at: "co:4", write: {}}
+    Pumpe:             {at: "co:4", write: {queue: every}}

@@ -9,6 +9,6 @@ map:
 template:
   max_registers: 10
   tags:
-    K1:             {at: "co:0", write: {}}
+    K1:             {at: "co:0", write: {queue: every}}
     supply-voltage: {at: "ir:121", type: uint16, scale: 0.001, invalid: [65535], unit: V}  # Supply voltage
     Brightness:     {at: "hr:2", type: uint16, write: {min: 0, max: 100}}
