@@ -180,7 +180,7 @@ class Conversion(msgspec.Struct, frozen=True, kw_only=True):
                 return None, q.worst(quality, _NO_STATE)
             if self.wire.scale != 1:
                 value = round(value / self.wire.scale, 0)
-            if self.wire.is_strict and value not in {0, 1}:
+            if self.wire.is_strict and self.wire.kind is PointKind.SWITCH and value not in {0, 1}:
                 return None, q.worst(quality, _DOES_NOT_FIT)
         if self.wire.kind is PointKind.DOUBLE:
             if self.point.kind is PointKind.SWITCH:

@@ -38,6 +38,7 @@ SCALES = st.sampled_from([1.0, 0.1, 0.01, 0.3, 10.0, -0.5])
         (DOUBLE, AS_INT, {0: 0, 1: 1, 2: 2, 3: 3}),
         (BOOL, AS_DOUBLE, {False: 1, True: 2}),
         (INT, AS_DOUBLE, {2: 2, 4: None}),
+        (INT, replace(AS_DOUBLE, is_strict=True), {2: 2, 3: 3}),
         (INT, AS_SWITCH, {0: False, 7: True}),
         (INT, replace(AS_SWITCH, is_strict=True), {1: True, 2: None}),
         (STEP, AS_SWITCH, {1: None}),

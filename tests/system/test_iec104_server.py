@@ -111,6 +111,7 @@ def centre(plant: Plant, make_gateway: Callable[..., Gateway]) -> Iterator[tuple
             plant.setpoints[1, first + offset] = word
     plant.setpoints[1, 10_000] = 1
     tags = {name: {**tag, "write": {}} for name, tag in POINTS.items()}
+    tags["step"] |= {"expr": "value", "result": "int", "write": {"expr": "value"}}  # takes the codes
     gateway = make_gateway(site(plant, every_type(), tags, command_age="0s", clock="accept"))
     gateway.start()
     until(
@@ -160,14 +161,15 @@ def test_c104_commands_reach_the_device(plant: Plant, centre: tuple[Gateway, Con
     assert client.order("clock")
     assert client.order("test")
     for name, (tag, words) in COMMANDS.items():
-        assert client.order(name), name
+        is_pulse = name == "C_SC_NA_1"  # which a plain coil cannot perform
+        assert bool(client.order(name)) is not is_pulse, name
         first = 10_000 if tag == "single" else int(POINTS[tag]["at"].partition(":")[2])
         assert [plant.setpoints[1, first + offset] for offset in range(len(words))] == words, name
     plant.setpoints[1, 101] = 1
     assert client.order("careful"), "selected, then executed"
     assert plant.setpoints[1, 101] == 2
     plant.refuses_writes = True
-    assert not client.order("C_SC_NA_1"), "the device's rejection reaches the client"
+    assert not client.order("C_SC_TA_1"), "the device's rejection reaches the client"
     assert not client.order("careful")
     assert gateway.server()["exceptions_total"]["not carried out"] >= 2
     issuers = {line["issuer"] for line in gateway.audit() if "issuer" in line}
