@@ -138,12 +138,12 @@ def test_lost_source_is_flagged_and_reconnected_target_gets_latest_value(
         plant._write(1, 100, speed)
         # waited for here
         until(lambda: gateway.points()["pump-1/speed"]["value"] == speed, "read")  # noqa: B023
-    until(lambda: bridge_of(gateway)["states"] == {"sent": 1, "waiting": 1}, "what cannot be written waits")
+    until(lambda: bridge_of(gateway)["states"] == {"waiting": 2}, "the value and its bad quality wait")
     status = bridge_of(gateway)
     assert status["targets"] == 2
     assert status["trouble"].startswith("show-1/speed: ")
-    assert 'gateway_bridge_targets{state="waiting"} 1' in gateway.get("/metrics").body.decode()
-    assert gateway.metric("gateway_bridge_waiting_values") == 1
+    assert 'gateway_bridge_targets{state="waiting"} 2' in gateway.get("/metrics").body.decode()
+    assert gateway.metric("gateway_bridge_waiting_values") == 2
     writes = len(board.writes)
     board.start()
     until(lambda: board_speed(board) == 40.0, "the newest")
