@@ -96,7 +96,7 @@ class Service:
 
     async def execute(self, command, _on_sent):
         if command.tag in self.failing:
-            return command.result(Outcome.REJECTED, "exception 4", cause=RefusalCause.DEVICE)
+            return command.result(Outcome.REJECTED, "blocked", cause=RefusalCause.DEVICE)
         self.commands.append(command)
         await asyncio.sleep(self.write_s)
         return command.result(Outcome.SENT)

@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import re
+from pathlib import Path
 
 import pytest
 
@@ -53,10 +55,19 @@ async def test_the_first_failure_stops_the_rest():
         == outcomes(service.audit("commands")[-1])
         == ("unknown", ["sent", "rejected", "rejected"])
     )
-    assert reply["reason"] == "oven/speed: exception 4 (1 of 3 values written)"
+    assert reply["reason"] == "oven/speed: blocked (1 of 3 values written)"
     assert service.writes == BAKE[:1]
     assert not service.gatekeeper.busy_devices()
     assert await Service(service.disk.after_crash(0)).request("recipe", recipe(BAKE)) == reply
+
+
+@in_virtual_time
+async def test_the_example_in_the_manual():
+    manual = (Path(__file__).parents[3] / "docs/commands.md").read_text()
+    command, response = map(json.loads, re.findall(r'(?s)(\{"id": "batch-7".*?)\n\n', manual))
+    service = Service()
+    service.failing = {"breaker"}
+    assert await service.request("recipe", command) == response
 
 
 @in_virtual_time
