@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from collections.abc import Callable
 from typing import Annotated, Any, Final
@@ -23,6 +24,7 @@ from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.command import AgeProof, Arrival, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.role import Role
+from gateway.core.written_values import WrittenValues
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand, parse_command
@@ -41,6 +43,7 @@ _CODES: Final = {
 _LIVE: Final = Arrival(expiry_ns=0)
 # the sender waits for the response, so the command is live
 _LIVE_POLICY: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY)
+_READ_BACK_WAIT_S: Final = 2.0  # longest wait for the previous write to show, before `was` is compared
 
 
 class Setting(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,12 +94,13 @@ class CommandRefused(ProblemDetails, frozen=True, kw_only=True, omit_defaults=Tr
 class ManualCommands:
     """The routes for users' commands. Each command is audited under its issuer's name."""
 
-    def __init__(self, commands: CommandDispatcher, image: Callable[[], Image], *, clock: Clock) -> None:
+    def __init__(
+        self, commands: CommandDispatcher, image: Callable[[], Image], *, written: WrittenValues, clock: Clock
+    ) -> None:
         self._commands: Final = commands
         self._clock: Final = clock
         self._image: Final = image
-        # tag → time and value of the last verified write
-        self._written: Final[dict[str, tuple[int, Any]]] = {}
+        self._written: Final = written
         # commands in progress, by issuer and id
         self._in_progress: Final[dict[tuple[str, str], CommandResult]] = {}
 
@@ -141,7 +145,8 @@ class ManualCommands:
         if point is None:
             raise ApiError(404, f"unknown tag {device}/{tag}")
         setting = request.json(Setting)
-        self._check_unchanged(device, tag, setting.was)
+        started_ns = self._clock.monotonic_ns()
+        await self._check_unchanged(device, tag, setting.was)
         payload = {"v": setting.value} if setting.id is None else {"v": setting.value, "id": setting.id}
         if setting.pulse:
             payload["op"] = "pulse"
@@ -149,7 +154,8 @@ class ManualCommands:
             payload["duration"] = setting.duration_s
         command = parse_command(point, msgspec.json.encode(payload), kind=self._commands.kind_of(point))
         if setting.within_s is not None and isinstance(command, ParsedCommand):
-            ttl_ns, now_ns = round(setting.within_s * 1e9), self._clock.wall_ns()
+            waited_ns = 0 if setting.was is msgspec.UNSET else self._clock.monotonic_ns() - started_ns
+            ttl_ns, now_ns = max(round(setting.within_s * 1e9) - waited_ns, 1), self._clock.wall_ns()
             command = msgspec.structs.replace(command, ttl_ns=ttl_ns, issued_ns=now_ns)
         issuer, newest = request.caller.issuer, list[CommandResult]()
         # applications are authorised by their own permissions
@@ -176,8 +182,6 @@ class ManualCommands:
         result = work.result() if done else newest[0]
         if result.cause is RefusalCause.ROLE:
             raise ApiError(403, result.reason)
-        if result.outcome is Outcome.VERIFIED:
-            self._written[point.name] = self._clock.monotonic_ns(), to_json_value(result.value)
         code = _CODES[result.outcome]
         if code < 400:
             return json_response(_view(result), code)
@@ -210,18 +214,21 @@ class ManualCommands:
             raise ApiError(404, "none of your commands has this id")
         return json_response(_view(result))
 
-    def _check_unchanged(self, device: str, tag: str, was: Any) -> None:
+    async def _check_unchanged(self, device: str, tag: str, was: Any) -> None:
         """Reject the command if the tag's value is no longer `was`, for example after a concurrent write by
         another user.
         """
+        if was is not msgspec.UNSET:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_READ_BACK_WAIT_S):
+                    while not await self._written.wait_shown(device, tag):
+                        if not self._written.is_outdated(device, tag):
+                            break
+                        await asyncio.sleep(0.05)  # a later write replaced it, or the tag was not read yet
         reading = self._image().find(device, tag)
         if was is msgspec.UNSET or reading is None:
             return
         now = to_json_value(reading.value)
-        written = self._written.get(f"{device}/{tag}")
-        # the tag has not been read since that write
-        if written is not None and written[0] > reading.monotonic_ns:
-            now = written[1]
         if not _is_same(was, now):
             raise ApiError(
                 409,

@@ -38,6 +38,7 @@ from gateway.api.ports import Configuration, Devices, Ports
 from gateway.api.request import Request, Response, json_response
 from gateway.api.route import ANYBODY, Route
 from gateway.api.route_table import API, feature_routes
+from gateway.core.written_values import WrittenValues
 from gateway.disk.state_directory import JOBS, RESTORE_RESULT
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.deliveries import Deliveries
@@ -104,7 +105,10 @@ class Resources:
         ports, worker = self._ports, self._reading
         hub, status, clock = ports.host(Hub), ports.host(Status), ports.clock
         yield from ManualCommands(
-            ports.host(CommandDispatcher), image=lambda: hub.image, clock=clock
+            ports.host(CommandDispatcher),
+            image=lambda: hub.image,
+            written=ports.host(WrittenValues),
+            clock=clock,
         ).routes()
         yield from ChangeLog(ports.state, worker).routes()
         yield from HistoryResource(ports.host(HistoryService)).routes()

@@ -16,6 +16,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
 from tests.drivers.s7.memory_plc import MemoryPlc
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import now_ns, run
 
 SITE = """
@@ -177,11 +178,12 @@ def test_running_gateway_reads_a_written_tag_before_its_scan(tmp_path, monkeypat
         gateway = Gateway(config, state=tmp_path / "state", clock=SystemClock())
         running = asyncio.create_task(gateway.run(load(config, kinds())))
         try:
-            await until(lambda: gateway._is_started and gateway.hub.image.find("d", "a").value == 0)
-            if interface == "read_now":
-                del gateway.links.driver_of("d").read_tags
-            await gateway.dispatcher.command("d", "a", 80, issuer="test")
-            await until(lambda: gateway.hub.image.find("d", "a").value == 80)
+            async with asyncio.timeout(scaled_timeout(10)):
+                await until(lambda: gateway._is_started and gateway.hub.image.find("d", "a").value == 0)
+                if interface == "read_now":
+                    del gateway.links.driver_of("d").read_tags
+                await gateway.dispatcher.command("d", "a", 80, issuer="test")
+                await until(lambda: gateway.hub.image.find("d", "a").value == 80)
         finally:
             gateway.stop()
             await running
