@@ -17,7 +17,7 @@ from gateway.api.ports import Configuration
 from gateway.api.topics import FeatureTopics
 from gateway.change.component_settings import component_settings
 from gateway.config.load import load
-from gateway.core.command import Arrival
+from gateway.core.command import Arrival, Command, Outcome
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
@@ -166,7 +166,9 @@ Counter.takes_over = Counter.stop = topics = probes = fail
         async with running(tmp_path, change, probes="service:probes") as gateway:
             status = gateway.status
             status.each_second()
-            gateway.services.on_command_result(None, None)
+            times = {"issued_ns": None, "received_ns": 0, "deadline_monotonic_ns": 0}
+            command = Command(id="c", device="d", tag="t", value=1, issuer="test", **times)
+            gateway.services.on_command_result(command, command.result(Outcome.SENT))
             assert status.line()
             assert msgspec.json.encode(status.status())
             assert b"tally count" not in Exposition(status).write("")[0]

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from gateway.config.load import load
+from gateway.config.load import check, load
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.command import Command, CommandResult, Outcome
@@ -318,4 +318,5 @@ def test_check_and_explain_name_the_conversion(tmp_path):
         ("switch", "expr: value != 0", "also true while the double point is off"),
         ("double", "report: {heartbeat: 1s}", "never repeated"),
     ):
-        assert warning in " ".join(compiled_bridge(tmp_path, "double", target, keys).site.warnings)
+        compiled_bridge(tmp_path, "double", target, keys)
+        assert warning in " ".join(check(tmp_path, kinds()).warnings)
