@@ -14,9 +14,12 @@ from pydantic import PlainValidator, WithJsonSchema
 from drivers.dnp3.quality import Flags
 from gateway.config.scalars import did_you_mean, format_choices, format_value
 from gateway.config.values import fault
+from gateway.core.conversion import WireForm
 from gateway.core.point import ValueType
+from gateway.core.point_kind import PointKind
 
 INDEX_MAX: Final = 0xFFFF  # limit of qualifiers 01 and 28; no known device goes beyond it
+_KINDS: Final = {Flags.DOUBLE: PointKind.DOUBLE, Flags.COUNTER: PointKind.COUNTER}
 
 
 class Family(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,6 +39,21 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
 
     def __str__(self) -> str:
         return self.words
+
+    @property
+    def kind(self) -> PointKind:
+        """The meaning of the type's values."""
+        return _KINDS.get(self.flags) or PointKind.of_type(self.value_type)
+
+    def wire_form(self, scale: float = 1.0) -> WireForm:
+        """Return the type's form for conversions. `scale` is the value of one count; states ignore it.
+
+        Analog values are floats, because each request chooses the variation to which they are rounded.
+        """
+        kind = self.kind
+        if kind in {PointKind.SWITCH, PointKind.DOUBLE}:
+            return WireForm(kind=kind, type=self.value_type)
+        return WireForm(kind=kind, type=self.value_type, scale=scale, is_unsigned=kind is PointKind.COUNTER)
 
     @property
     def with_article(self) -> str:

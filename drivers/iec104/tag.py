@@ -16,6 +16,7 @@ from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.point_kind import PointKind, PointTraits
 
 ADDRESS_MAX: Final = 0xFF_FFFF  # an information object address has three octets
 PULSES: Final = {
@@ -85,6 +86,11 @@ class Iec104Write(Write):
     mode: Literal["direct", "select"] = Field(
         "direct", description="direct: execute immediately; select: select, then execute."
     )
+    selection: Literal["station", "gateway"] = Field(
+        "station",
+        description="Who holds a selection that a client of the gateway makes. station: it is forwarded; "
+        "gateway: only the execution is sent, for stations that reject selections. Requires mode: direct.",
+    )
     pulse: Literal["none", "short", "long", "persistent"] = Field(
         "none", description="Duration of the output pulse, as configured in the station."
     )
@@ -102,11 +108,18 @@ class Iec104Write(Write):
         description="Timeout for each response. Default: the device's command_timeout.",
     )
 
+    @property
+    def effective_qualifier(self) -> int:
+        """The qualifier (QU or QL) that `pulse` or `qualifier` specifies."""
+        return int(PULSES[self.pulse]) if self.qualifier is None else self.qualifier
+
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.type is not None and not self.type.is_command:
             expected = f"a command type: {format_choices(_COMMAND_NAMES)}"
             yield Problem(("type",), str(self.type), expected)
+        if self.selection == "gateway" and self.mode == "select":
+            yield Problem(("selection",), "selection: gateway with mode: select", "only one of them")
         if self.qualifier is not None and self.pulse != "none":
             yield Problem(("qualifier",), "qualifier and pulse", "only one of them")
 
@@ -121,11 +134,29 @@ class Iec104Tag(Information, Tag):
     def value_type(self) -> ValueType:
         return self.type.family.value_type
 
+    def device_traits(self) -> PointTraits:
+        family = self.type.family
+        command_kind = COMMAND_OF.get(self.command_type() or 0, family).kind
+        qualifier = Pulse.UNSPECIFIED if self.write is None else self.write.effective_qualifier
+        is_single = command_kind is PointKind.SWITCH
+        is_latched = qualifier in {Pulse.UNSPECIFIED, Pulse.PERSISTENT}
+        return PointTraits(
+            type=family.value_type,
+            kind=family.kind,
+            command_kind=command_kind,
+            can_pulse=is_single and self.write is not None and qualifier < Pulse.PERSISTENT,
+            is_repeatable=is_latched if is_single else command_kind not in {PointKind.DOUBLE, PointKind.STEP},
+        )
+
+    @property
+    def selects(self) -> bool:
+        """Whether every command is sent as select-before-operate."""
+        return self.write is not None and self.write.mode == "select"
+
     @property
     def is_switch(self) -> bool:
         family = COMMAND_OF.get(self.command_type() or 0)
-        is_selected = self.write is not None and self.write.mode == "select"
-        return super().is_switch or is_selected or (family is not None and family.name in SWITCHES)
+        return super().is_switch or self.selects or (family is not None and family.name in SWITCHES)
 
     def address(self) -> str:
         return str(self.at)

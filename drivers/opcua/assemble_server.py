@@ -29,10 +29,12 @@ from gateway.config.server_events import event_point
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.alarms import link_source
 from gateway.core.clock import Clock
+from gateway.core.conversion import Conversion
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
+from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
@@ -215,6 +217,8 @@ class _ExposedPointCollector:
         self._index: Final = index
         self._columns: Final[dict[Layout, tuple[bytearray, bytearray]]] = {}
         self._calculated: Final[dict[str, tuple[Layout, int]]] = {}
+        self._conversions: Final[dict[tuple[Layout, int], Conversion]] = {}
+        self._command_kinds: Final[dict[tuple[Layout, int], PointKind]] = {}
 
     def add(self, rule: ExposeRule) -> Iterable[Problem]:
         """Add the points of a rule and yield any problems."""
@@ -239,9 +243,13 @@ class _ExposedPointCollector:
             if isinstance(exposed.model, OpcUaExposed) and exposed.model.type is not None:
                 kinds[column] = _NUMBERS[exposed.model.type]
                 yield from _type_problems(exposed)
+                if exposed.declared.writable and (wire := exposed.model.wire_form(exposed.declared.type)):
+                    self._conversions[position] = exposed.conversion(wire)
             elif not kinds[column]:
                 kinds[column] = built_in_type(exposed.declared.type)
             writable[column] |= exposed.model.write
+            if exposed.model.write and exposed.traits.command_kind in {PointKind.DOUBLE, PointKind.STEP}:
+                self._command_kinds[position] = exposed.traits.command_kind
 
     def _source(self, exposed: ExposedPoint) -> str:
         """Return the name of the tag that is replaced by the result of an `expr`."""
@@ -262,6 +270,8 @@ class _ExposedPointCollector:
                 for layout, (kinds, writable) in self._columns.items()
             },
             calculated=self._calculated,
+            conversions=self._conversions,
+            command_kinds=self._command_kinds,
             periods_ns={
                 layout: scans[layout.scan].every_ns for layout in self._columns if layout.scan in scans
             },

@@ -4,11 +4,18 @@ of its result.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
+from drivers.opcua.nodes.served_points import ServedPoint
 from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
+from drivers.opcua.wire.values import BuiltInType
 from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.conversion import ConversionError
+from gateway.core.float32 import shortest_singles
+from gateway.core.point import Value
+from gateway.core.ports import CommandService
+from gateway.core.role import Role
 
 STATUS_OF: Final = {
     RefusalCause.VALUE: StatusCode.BadOutOfRange,
@@ -24,6 +31,8 @@ STATUS_OF: Final = {
     RefusalCause.STORAGE: StatusCode.BadResourceUnavailable,
     RefusalCause.DEVICE: StatusCode.BadDeviceFailure,
     RefusalCause.ROLE: StatusCode.BadUserAccessDenied,
+    RefusalCause.OPERATION: StatusCode.BadNotSupported,
+    RefusalCause.SKIPPED: StatusCode.BadOperationAbandoned,
 }
 """The status code that clients receive for each cause of a rejected command.
 
@@ -41,6 +50,11 @@ def has_invalid_utf8(value: object) -> bool:
     return isinstance(value, str) and "\N{REPLACEMENT CHARACTER}" in value
 
 
+def as_entered(kind: BuiltInType, value: Any) -> Any:
+    """Return a method's argument without the digits that a Float gains in 64 bits."""
+    return shortest_singles([value])[0] if kind is BuiltInType.FLOAT and value % 1 else value
+
+
 def host_of(session: Session) -> str:
     """Return the client's address without the port, which changes with each connection."""
     return session.client.rpartition(":")[0]
@@ -52,10 +66,28 @@ def issuer_of(server: str, session: Session) -> str:
     return f"{server}:{user_prefix}{host_of(session)}"
 
 
+async def write_point(
+    commands: CommandService, served: ServedPoint, value: Value, *, issuer: str, role: Role
+) -> CommandResult:
+    """Write a client's value. One that cannot be converted is recorded as a rejected command."""
+    device, tag = served.point.device, served.point.tag
+    try:
+        converted = value if served.conversion is None else served.conversion.from_wire(value)
+    except ConversionError as error:
+        return await commands.reject(device, tag, value, issuer=issuer, reason=str(error))
+    return await commands.command(device, tag, converted, issuer=issuer, role=role)
+
+
 def status_of_result(result: CommandResult) -> StatusCode:
     """Return the status code that reports a command's result to the client."""
     if result.outcome in {Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED}:
         return StatusCode.Good
+    # Of several values, the first that failed decides.
+    result = next((part.result for part in result.parts if _has_failed(part.result)), result)
     if result.outcome in {Outcome.EXPIRED, Outcome.UNKNOWN}:
         return StatusCode.BadTimeout
     return StatusCode.BadDeviceFailure if result.cause is None else STATUS_OF[result.cause]
+
+
+def _has_failed(result: CommandResult) -> bool:
+    return not result.outcome.is_confirmed and result.cause is not RefusalCause.SKIPPED

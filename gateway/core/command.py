@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from typing import Final
 
 import msgspec
 
@@ -18,6 +19,11 @@ class Outcome(enum.Enum):
     REJECTED = "rejected"  # by the gateway or by the device; nothing was changed
     EXPIRED = "expired"  # expired before it was sent
     UNKNOWN = "unknown"  # sent, but the response timed out: it may have been executed
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the device has confirmed the write."""
+        return self is Outcome.SENT or self is Outcome.VERIFIED
 
 
 class RefusalCause(enum.Enum):
@@ -36,6 +42,42 @@ class RefusalCause(enum.Enum):
     STORAGE = "storage"  # it cannot be written to the audit file
     DEVICE = "device"  # the device rejected it
     ROLE = "role"  # the user's role may not write this point
+    OPERATION = "operation"  # the point cannot perform this operation
+    SKIPPED = "skipped"  # another value of the same command failed
+
+
+class Operation(enum.Enum):
+    """The effect that a command asks for. A target performs it exactly, or rejects the command."""
+
+    SET = "set"  # take the value and keep it; includes CLOSE, TRIP and double commands
+    PULSE = "pulse"  # take the value, and return to the opposite one after a time
+    RAISE = "raise"  # move one step up
+    LOWER = "lower"  # move one step down
+
+
+class Action(msgspec.Struct, frozen=True):
+    """An operation with its parameters."""
+
+    operation: Operation = Operation.SET
+    pulse_ns: int | None = None  # duration of a pulse; None: as configured for the target
+    is_long_pulse: bool = False  # the sender asked for the longer of the target's configured durations
+
+    def __str__(self) -> str:
+        if self.pulse_ns is not None:
+            return f"pulse of {self.pulse_ns / 1e9:g} s"
+        return "long pulse" if self.is_long_pulse else self.operation.value
+
+
+SET: Final = Action()
+
+
+class Assignment(msgspec.Struct, frozen=True, kw_only=True):
+    """One value of a command that has several."""
+
+    device: str
+    tag: str
+    value: Value
+    action: Action = SET
 
 
 class Command(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,6 +92,8 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
     received_ns: int  # by the gateway's wall clock
     deadline_monotonic_ns: int  # by the monotonic clock; the command is not sent after it
     selection: str = ""  # id of the selection that this command uses; "" without one
+    action: Action = SET  # a driver gets only operations that the tag's `traits` declare
+    group: str = ""  # id of the command with several values that this one is part of
 
     @property
     def target(self) -> str:
@@ -81,6 +125,7 @@ class CommandResult(msgspec.Struct, frozen=True, kw_only=True):
     cause: RefusalCause | None = None  # cause of the rejection, if known
     is_passing: bool = False  # transient failure: nothing was sent, and the same command may succeed later
     native: str = ""  # the device's error code, for servers with the same protocol: "KIND CODE"
+    parts: tuple[PartResult, ...] = ()  # for a command with several values: the result of each, in order
 
     def of_selection(self) -> CommandResult:
         """Return the result to report when the select step failed.
@@ -89,6 +134,13 @@ class CommandResult(msgspec.Struct, frozen=True, kw_only=True):
         """
         outcome = Outcome.REJECTED if self.outcome is Outcome.UNKNOWN else self.outcome
         return msgspec.structs.replace(self, outcome=outcome, reason=f"select failed: {self.reason}")
+
+
+class PartResult(msgspec.Struct, frozen=True):
+    """The result of one value of a command that has several."""
+
+    target: str  # `device/tag`
+    result: CommandResult
 
 
 class AgeProof(enum.Enum):
@@ -112,3 +164,4 @@ class Arrival(msgspec.Struct, frozen=True, kw_only=True):
     redelivered: bool = False  # MQTT DUP: it may have been delivered before
     expiry_ns: int | None = None  # remaining message expiry interval, MQTT 5.0 §3.3.2.3.3
     has_own_id: bool = True  # False if the gateway generated the id, so a redelivery cannot be detected
+    has_response: bool = True  # False if the sender does not learn the outcome, and so cannot retry

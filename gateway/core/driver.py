@@ -294,6 +294,18 @@ class KeepsFiles(Protocol):
         ...
 
 
+@runtime_checkable
+class InheritingDriver(Protocol):
+    """A driver with state in memory that must survive a reload, such as values that it repeats."""
+
+    def inherit(self, previous: object) -> None:
+        """Copy state from a stopped driver if it served the same peer, whatever its link was called.
+
+        Called before `run`, once for each driver of the same kind that the reload stopped.
+        """
+        ...
+
+
 class PastValues(Protocol):
     """Runs queries on the history stored in the journal."""
 
@@ -413,6 +425,19 @@ class OnDemandDriver(Protocol):
 
     def read_now(self, device: str) -> None:
         """Request a read of all the device's tags, even if it is demoted. Returns immediately."""
+        ...
+
+
+@runtime_checkable
+class TagReader(Protocol):
+    """A driver that can read single tags. Without it, `read_now` follows each write to a scanned tag."""
+
+    def read_tags(self, device: str, tags: Collection[str]) -> None:
+        """Request a read that starts after this call, and pass its values to the sink. Returns immediately.
+
+        It is called after writes, repeatedly until the device shows them, so requests must not accumulate.
+        The driver skips tags that it does not poll, and may read more than `tags`.
+        """
         ...
 
 

@@ -20,12 +20,13 @@ from gateway.core.service import Part
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
-from gateway.disk.state_directory import PUBLISH_RULES, RENAMED_UPLINKS
+from gateway.disk.state_directory import PUBLISH_RULES, PULSES, RENAMED_UPLINKS
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
 from gateway.pipeline.commands.interventions import InterventionFile
 from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.commands.write_tracker import WriteTracker
 from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.renamed import RenamedStreams
@@ -40,6 +41,7 @@ from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.subscriptions import LANES
 from gateway.runtime.discarded_values import DiscardedValues
 from gateway.runtime.links import Links
+from gateway.runtime.pulse_store import StoredPulses
 from gateway.runtime.store import Store
 
 if TYPE_CHECKING:
@@ -107,6 +109,7 @@ class Core:
             marks_time=compiled.site.journal.unsynchronised == "mark",
         )
         self.discarded_values: Final = DiscardedValues(self.hub, site_clock)
+        self.links.store_pulses_in(StoredPulses(AtomicFile(filesystem, state / PULSES), run_in_thread))
         self.links.find_readings_with(self._find_reading)
         self.links.find_image_with(lambda: self.hub.image)
         self.links.find_clock_warnings_with(self.hub.source_times.warnings)
@@ -129,6 +132,10 @@ class Core:
             release=self.hub.release,
             leads=leads,
         )
+        self.written: Final = WriteTracker(
+            image=lambda: self.hub.image, encode=self.commands.written_value, read_tags=self.links.read_tags
+        )
+        gatekeeper.send = self.written.send
         self.server_events: Final = ServerEventLog(
             filesystem, state, hub=self.hub, clock=clock, run_in_thread=run_in_thread, launch=launch
         )
@@ -173,8 +180,9 @@ class Core:
         self.links.use(compiled)
         self.hub.set_expressions(compiled.expressions.blocks)
         self.discarded_values.collect(compiled.links.values(), self.hub.image)
-        self.hub.connect(streams, Image(layouts))
         self.hub.supplied = frozenset(compiled.supplied)
+        self.hub.connect(streams, Image(layouts))
+        self.written.set_site(site)
         policies = self.links.time_policies()
         self.hub.source_times.configure(policies, self.hub.image)
         self.hub.staleness = Staleness(stale_after(site, filter(self.hub.image.has, policies)))
@@ -242,6 +250,7 @@ class Core:
 
     async def stop(self) -> None:
         """Stop the links, save the counters and server events, and flush the journal."""
+        self.written.close()
         await self.links.stop(timeout_s=LINKS_STOP_S)
         await self._counters.close(self.hub.counts)
         await self._spans.close(self._window_states)

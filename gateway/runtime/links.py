@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -13,6 +14,7 @@ import msgspec
 
 from gateway.aio.supervisor import Supervisor
 from gateway.config.site import DeviceSpec, LinkSpec
+from gateway.core.abilities import implements
 from gateway.core.alarms import FaultReportingDriver, ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -24,6 +26,7 @@ from gateway.core.driver import (
     ConditionalDriver,
     DeviceDiscoveryDriver,
     DiscoveredTagsCallback,
+    InheritingDriver,
     KeepsFiles,
     LinkDriver,
     LinkReport,
@@ -31,12 +34,14 @@ from gateway.core.driver import (
     PastValues,
     ReadsHistory,
     TagDiscoveryDriver,
+    TagReader,
 )
 from gateway.core.formatting import first_few, rfc3339
 from gateway.core.frames import FrameLog
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Value
 from gateway.core.ports import CommandTarget, Sink
+from gateway.core.pulses import PulsingDriver
 from gateway.core.quality import GOOD, STALE, UNCERTAIN, Quality
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import Part
@@ -51,12 +56,14 @@ from gateway.pipeline.views.source import DeviceStatus, LinkStatus
 from gateway.runtime.failed_driver import FailedDriver
 from gateway.runtime.link_components import link_component
 from gateway.runtime.link_state import effective_report
+from gateway.runtime.pulse_store import StoredPulses
 
 _log = logging.getLogger("gateway.links")
 
 CLOCKS_SHOWN_MAX: Final = 3  # warnings about device clocks, for each link
 FINISH_COMMANDS_S: Final = 5.0  # how long a reload waits for commands in flight before it closes their links
 _FINISH_POLL_S: Final = 0.01
+_END_PULSES_S: Final = 1.0  # how long a link that stops may take to end its pulses
 
 
 class Links(Part):
@@ -71,12 +78,14 @@ class Links(Part):
         self._supervisor: Final = supervisor
         self._clock: Final = clock
         self._history: PastValues | None = None
+        self._pulses: StoredPulses | None = None
         self._on_discovered_tags: DiscoveredTagsCallback | None = None
         self._add_devices: AddDevices | None = None
         self._find_reading: Callable[[str, str], Reading | None] = _no_reading
         self._image: Callable[[], Image] = partial(Image, ())
         self._clock_warnings: Callable[[], Mapping[str, list[str]]] = dict
         self._running: dict[str, Link] = {}
+        self._replaced: list[Link] = []  # stopped by the reload in progress
         self._closing: set[str] = set()  # links that reject new commands because a reload will close them
         self._late_scans: dict[str, LateScans] = {}  # for the links that `max_in_flight` can speed up
         self._reports: Final = Reports()
@@ -98,6 +107,10 @@ class Links(Part):
         Called before `start`.
         """
         self._history = history
+
+    def store_pulses_in(self, pulses: StoredPulses) -> None:
+        """Set the store for the ends of pulses. Called before `start`."""
+        self._pulses = pulses
 
     def report_tags_to(self, take_tags: DiscoveredTagsCallback) -> None:
         """Set the callback that receives the tags that drivers discover. Called before `start`."""
@@ -159,6 +172,7 @@ class Links(Part):
             elif self._running[name].parts is not parts:
                 self._adapt(self._running[name], parts)
             self._running[name] = self._running.pop(name)  # reinsert to keep the configuration's order
+        self._replaced = []
 
     def _adapt(self, link: Link, parts: CompiledLink) -> None:
         link.parts, link.devices = parts, fingerprint(self._compiled.site, link.spec.name)
@@ -173,6 +187,10 @@ class Links(Part):
     def _create_driver(self, spec: LinkSpec, parts: CompiledLink, sink: Sink) -> LinkDriver:
         try:
             driver: object = parts.make_driver(sink=sink, clock=self._clock)
+            if isinstance(driver, InheritingDriver):
+                for link in self._replaced:
+                    if link.spec.driver == spec.driver:
+                        driver.inherit(link.driver)
         # one failing driver must not stop the others; the traceback is logged
         except Exception as error:  # noqa: BLE001
             _log.exception("cannot create the driver", extra={"link": spec.name, "driver": spec.driver})
@@ -180,6 +198,8 @@ class Links(Part):
         if isinstance(driver, LinkDriver):
             if isinstance(driver, KeepsFiles):
                 driver.set_state_dir(self._state)
+            if isinstance(driver, PulsingDriver) and self._pulses is not None:
+                driver.store_pulses_in(self._pulses)
             if isinstance(driver, ReadsHistory) and self._history is not None:
                 driver.recall_from(self._history)
             if isinstance(driver, TagDiscoveryDriver) and self._on_discovered_tags is not None:
@@ -235,7 +255,8 @@ class Links(Part):
         self._closing = {link.spec.name for link in self._changed(compiled)}
 
         def busy_links() -> set[str]:
-            return self._closing & {link.spec.name for link in map(self._link_of, busy_devices()) if link}
+            busy = {link.spec.name for link in map(self._link_of, busy_devices()) if link}
+            return {name for name in self._closing if name in busy or _is_pulsing(self._running[name].driver)}
 
         if not busy_links():
             return False
@@ -253,8 +274,9 @@ class Links(Part):
 
     async def stop_changed(self, compiled: Compiled) -> list[Link]:
         """Stop the links that `compiled` removes or changes, and return them."""
-        changed = self._changed(compiled)
+        changed = self._replaced = self._changed(compiled)
         try:
+            await _end_pulses(changed)
             for link in changed:
                 await self._supervisor.stop(link.task)
                 del self._running[link.spec.name]
@@ -265,6 +287,7 @@ class Links(Part):
 
     async def stop(self, *, timeout_s: float) -> None:
         """Stop all links concurrently."""
+        await _end_pulses(self._running.values())
         stopping = [self._supervisor.stop(link.task, timeout_s=timeout_s) for link in self._running.values()]
         await asyncio.gather(*stopping)
 
@@ -303,6 +326,18 @@ class Links(Part):
             return f"{link.spec.driver} devices send unsolicited reports and cannot be read on demand"
         driver.read_now(device)
         return ""
+
+    def read_tags(self, device: str, tags: Collection[str]) -> None:
+        """Request a read of tags that were written, unless the device is offline or they are not polled."""
+        driver = self.driver_of(device)
+        if self.offline_reason(device):
+            return
+        if implements(driver, TagReader):
+            driver.read_tags(device, tags)
+            return
+        readings = (self._find_reading(device, tag) for tag in tags)
+        if any(reading is not None and reading.scan in self._compiled.site.scans for reading in readings):
+            self.read_now(device)
 
     def driver_of(self, device: str) -> LinkDriver | None:
         """Return the driver of a device's link, or None if the link is not running."""
@@ -360,7 +395,9 @@ class Links(Part):
         )
 
     def components(self) -> Iterator[Component]:
-        """Yield one component for each link."""
+        """Yield one component for each link, and one while a pulse is overdue."""
+        if self._pulses is not None:
+            yield from self._pulses.components()
         now_ns, clocks = self._clock.monotonic_ns(), self._clock_warning_texts()
         for name, link in self._running.items():
             convert = partial(self._component, link, clocks.get(name, ""))
@@ -443,6 +480,17 @@ class Links(Part):
             counters=dict(report.counters),
             devices=_devices(report, self._compiled.site.devices, link.driver),
         )
+
+
+def _is_pulsing(driver: object) -> bool:
+    return implements(driver, PulsingDriver) and driver.is_pulsing()
+
+
+async def _end_pulses(links: Iterable[Link]) -> None:
+    drivers = [link.driver for link in links if implements(link.driver, PulsingDriver)]
+    with contextlib.suppress(TimeoutError):  # the remaining ends stay stored, and are reported as overdue
+        async with asyncio.timeout(_END_PULSES_S):
+            await asyncio.gather(*[driver.end_pulses() for driver in drivers])
 
 
 def _no_reading(_device: str, _tag: str) -> None:

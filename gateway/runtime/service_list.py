@@ -11,11 +11,14 @@ from gateway.api.ports import Devices, Ports
 from gateway.core.alarms import Alarms
 from gateway.core.feature import Stage
 from gateway.core.service import Service
+from gateway.core.written_values import WrittenValues
+from gateway.core.written_values import WrittenValues
 from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.status.history import HistoryService
+from gateway.pipeline.status.stopped_mappings import StoppedMappings
 from gateway.runtime.attached_service import ServiceKind
 from gateway.runtime.core import Core
 from gateway.runtime.feature_services import feature_services
@@ -27,6 +30,7 @@ def _bridges(ports: Ports) -> Service[Any]:
     return Bridges(
         commands=ports.host(CommandDispatcher),
         read=ports.read,
+        device_has=ports.host(WrittenValues).device_has,
         clock=ports.clock,
         launch=ports.supervisor.launch,
     )
@@ -43,6 +47,7 @@ def _servers(ports: Ports) -> Service[Any]:
         state=ports.state,
         history=ports.host(HistoryService),
         devices=ports.host(Devices),
+        written=ports.host(WrittenValues),
         alarms=partial(ports.service, Alarms),
     )
 
@@ -81,6 +86,11 @@ _AFTER_LINKS: Final = (
     ServiceKind(name="windows", section=lambda compiled: compiled.windows, make=_windows),
     ServiceKind(name="bridges", section=lambda compiled: compiled.bridges, make=_bridges),
     ServiceKind(name="servers", section=lambda compiled: compiled, make=_servers),
+    ServiceKind(
+        name="mappings",
+        section=lambda compiled: compiled.site.stopped_mappings() or None,
+        make=lambda _ports: StoppedMappings(),
+    ),
 )
 
 

@@ -7,12 +7,13 @@ from typing import Any, Final
 
 import msgspec
 
-from drivers.opcua.commanding import issuer_of, status_of_result
+from drivers.opcua.commanding import as_entered, issuer_of, status_of_result
 from drivers.opcua.methods.method import Argument, Method, Result
 from drivers.opcua.methods.method_model import MethodModel
 from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, Variant
+from gateway.core.command import Assignment
 from gateway.core.errors import Problem
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Point, ValueType
@@ -61,24 +62,31 @@ class DeclaredMethod(msgspec.Struct, frozen=True, kw_only=True):
 
         async def call(session: Session, arguments: Sequence[Any]) -> Result:
             names = dict(zip([argument.name for argument in self.inputs], arguments, strict=True))
+            # For arguments that are written unchanged. Expressions calculate with the exact value.
+            entered = {
+                argument.name: as_entered(argument.type, names[argument.name]) for argument in self.inputs
+            }
             try:
-                values = [_convert_value(_value(step.value, names), step.point.type) for step in self.steps]
+                values = [
+                    _convert_value(
+                        _value(step.value, entered if step.value.source in names else names), step.point.type
+                    )
+                    for step in self.steps
+                ]
                 outputs = [
                     Variant(_RETURNED[expression.kind], _value(expression, names))
                     for expression in self.returns
                 ]
             except (ArithmeticError, ValueError):  # for example, division by an argument that is 0
                 return Result(StatusCode.BadOutOfRange)
-            for step, value in zip(self.steps, values, strict=True):
-                result = await command_service.command(
-                    step.point.device,
-                    step.point.tag,
-                    value,
-                    issuer=issuer_of(server, session),
-                    role=session.role,
-                )
-                status = status_of_result(result)
-                if status:
+            assignments = [
+                Assignment(device=step.point.device, tag=step.point.tag, value=value)
+                for step, value in zip(self.steps, values, strict=True)
+            ]
+            if assignments:
+                issuer = issuer_of(server, session)
+                result = await command_service.command_all(assignments, issuer=issuer, role=session.role)
+                if status := status_of_result(result):
                     return Result(status)
             return Result(outputs=outputs)
 

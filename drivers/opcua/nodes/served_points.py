@@ -15,8 +15,10 @@ from drivers.opcua.quality import data_value
 from drivers.opcua.subscriptions.encoding import encoded_reading, encoded_readings
 from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.core import quality as q
+from gateway.core.conversion import Conversion
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
+from gateway.core.point_kind import PointKind
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.image import stale_after_ns
@@ -41,6 +43,8 @@ class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     column: int
     type: BuiltInType  # OPC UA type of its values
     is_writable: bool
+    conversion: Conversion | None = None  # of written values, if the point is exposed with a `type`
+    command_kind: PointKind | None = None  # set for double points and steps, whose commands are codes
 
     @property
     def eu_range(self) -> tuple[float, float] | None:
@@ -134,6 +138,8 @@ class ServedPoints:
         *,
         calculated: Mapping[str, tuple[Layout, int]],
         periods_ns: Mapping[Layout, int],
+        conversions: Mapping[tuple[Layout, int], Conversion] | None = None,
+        command_kinds: Mapping[tuple[Layout, int], PointKind] | None = None,
     ) -> None:
         """Index the exposed points.
 
@@ -144,6 +150,8 @@ class ServedPoints:
         self._exposed: Final = exposed
         self._calculated: Final = calculated
         self._periods_ns: Final = periods_ns
+        self._conversions: Final = conversions or {}
+        self._command_kinds: Final = command_kinds or {}
         self._index: Final = LayoutIndex(layout for layout in exposed if not layout.is_inner)
         self._layouts_by_device: Final[dict[str, list[Layout]]] = {}
         for layout in exposed:
@@ -204,6 +212,8 @@ class ServedPoints:
             column=column,
             type=BuiltInType(columns.kinds[column]),
             is_writable=bool(columns.writable[column]),
+            conversion=self._conversions.get((layout, column)),
+            command_kind=self._command_kinds.get((layout, column)),
         )
 
     def point_count(self, device: str) -> int:

@@ -9,7 +9,7 @@ from drivers.opcua.services import Role
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
 from gateway.config.load import ConfigErrors
-from gateway.core.command import Outcome, RefusalCause
+from gateway.core.command import CommandResult, Outcome, PartResult, RefusalCause
 from tests.drivers.opcua.served import SITE, ServedSite, Session, point
 
 DOUBLE, INT32, STRING = BuiltInType.DOUBLE, BuiltInType.INT32, BuiltInType.STRING
@@ -73,12 +73,15 @@ def test_arguments_are_checked_before_anything_runs(tmp_path, arguments, status,
     assert site.commands.seen == []
 
 
-def test_method_stops_at_first_failed_command(tmp_path):
+def test_method_is_one_command_with_the_status_of_its_first_failure(tmp_path):
     site = served_site(tmp_path)
-    site.commands.result = {"outcome": Outcome.REJECTED, "cause": RefusalCause.OFFLINE}
+    sent = CommandResult(id="1", outcome=Outcome.SENT)
+    offline = CommandResult(id="2", outcome=Outcome.REJECTED, cause=RefusalCause.OFFLINE)
+    parts = (PartResult(target="press-1/sp", result=sent), PartResult(target="press-1/mode", result=offline))
+    site.commands.result = {"outcome": Outcome.UNKNOWN, "parts": parts}
     result = call(site, "press-1/start()", Variant(DOUBLE, 40.0), Variant(INT32, 2))
     assert (result.status_code, result.output_arguments) == (StatusCode.BadNoCommunication, [])
-    assert len(site.commands.seen) == 1
+    assert len(site.commands.groups) == 1
 
 
 def test_evaluation_error_returns_out_of_range(tmp_path):
@@ -119,26 +122,13 @@ def test_every_device_has_write_method_that_returns_outcome(tmp_path):
     assert (result.status_code, result.output_arguments) == (0, [Variant(STRING, "verified")])
     assert commands(site) == [("press-1/sp", 12.0)]
     for tag, value, argument_results in (
-        ("sp", Variant(INT32, 12), [0, StatusCode.BadTypeMismatch]),
+        ("sp", Variant(STRING, "warm"), [0, StatusCode.BadTypeMismatch]),
+        ("sp", Variant(BuiltInType.DATE_TIME, 12), [0, StatusCode.BadTypeMismatch]),
         ("temp", Variant(DOUBLE, 12.0), [StatusCode.BadNotWritable, 0]),
         ("nothing", Variant(DOUBLE, 12.0), [StatusCode.BadNotFound, 0]),
     ):
         result = call(site, "press-1/Write()", Variant(STRING, tag), value)
         assert (result.status_code, result.input_argument_results) == (INVALID, argument_results)
-
-
-def test_a_written_value_is_verified_once_it_is_read(tmp_path, monkeypatch):
-    monkeypatch.setattr(built_in, "VERIFY_S", 0.1)
-    site = served_site(tmp_path)
-    site.commands.result = {"outcome": Outcome.SENT}
-    arguments = ("press-1/Write()", Variant(STRING, "sp"), Variant(DOUBLE, 12.0))
-    assert call(site, *arguments).output_arguments == [Variant(STRING, "sent")]
-    site.put("press-1/sp", 12.0)
-    assert call(site, *arguments).output_arguments == [Variant(STRING, "verified")]
-    site.clock.now_ns += 1
-    assert call(site, *arguments).output_arguments == [Variant(STRING, "sent")], (
-        "the value was read before the write"
-    )
 
 
 def test_every_device_has_read_diagnostics_method(tmp_path):
@@ -174,3 +164,31 @@ def test_invalid_method_is_rejected_with_line_number(tmp_path, method, expected)
     text = TEXT.partition("    methods:\n")[0] + f"    methods:\n      {method}\n"
     with pytest.raises(ConfigErrors, match=rf"gateway\.yaml:24:.*{expected}"):
         served_site(tmp_path, text)
+
+
+def test_write_method_accepts_the_spellings_of_every_source(tmp_path):
+    text = SITE.replace("links:\n", "links:\n  rtu: {driver: iec104, host: 127.0.0.1}\n").replace(
+        "devices:\n",
+        "devices:\n"
+        "  bay: {link: rtu, common_address: 1, tags: {sp: {at: 1, type: double, write: {at: 2}}}}\n",
+    )
+    site = served_site(tmp_path, text)
+    for name, variant, value in (
+        ("press-1/sp", Variant(INT32, 12), 12.0),
+        ("press-1/sp", Variant(STRING, "21.5"), 21.5),
+        ("press-1/sp", Variant(BuiltInType.FLOAT, 0.10000000149011612), 0.1),
+        ("press-1/mode", Variant(STRING, "Manual"), 2),
+        ("bay/sp", Variant(BuiltInType.BOOLEAN, True), 2),
+        ("bay/sp", Variant(STRING, "off"), 1),
+    ):
+        device, tag = name.split("/")
+        assert call(site, f"{device}/Write()", Variant(STRING, tag), variant, owner=device).status_code == 0
+        assert commands(site)[-1] == (name, value)
+
+
+def test_float_argument_is_written_without_the_noise_of_its_type(tmp_path):
+    site = served_site(
+        tmp_path, TEXT.replace("temperature: float64", "temperature: float32").replace(" * 2", "")
+    )
+    call(site, "press-1/start()", Variant(BuiltInType.FLOAT, 0.10000000149011612), Variant(INT32, 2))
+    assert commands(site)[0] == ("press-1/sp", 0.1)
