@@ -23,7 +23,7 @@ from gateway.pipeline.flow.expressions import ScaledTarget
     ],
 )
 def test_can_signals(steps: tuple[float, float], value: float, written: float) -> None:
-    assert Writable(None, None, "d", "t", False, 0, 0, steps, 0).round_value(value) == written
+    assert Writable(None, None, "d", "t", 0, 0, steps, 0).round_value(value) == written
 
 
 @pytest.mark.parametrize(
