@@ -100,6 +100,7 @@ WITHIN = {  # by page and first key: the fragment's parent keys and indentation
     ("docs/sites.md", "rules"): ("sites:\n", 2),
     ("docs/sites.md", "others"): ("sites:\n", 2),
     ("drivers/can/README.md", "tags"): ("devices:\n  pump:\n    link: machine\n", 4),
+    ("drivers/can/README.md", "messages"): ("devices:\n  pump:\n    link: machine\n", 4),
     ("drivers/can/j1939/README.md", "target"): (ENGINE, 6),
     ("drivers/dicom/README.md", "ct"): ("documents:\n  sources:\n", 4),
     ("drivers/dicom/README.md", "old"): ("documents:\n  destinations:\n", 4),
