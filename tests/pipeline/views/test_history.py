@@ -149,7 +149,7 @@ def test_aggregates_of_every_value_type_can_be_encoded(
     body = msgspec.json.encode(build_response(query, Page(rows=[bucket], after="")))
     (row,) = msgspec.json.decode(body, type=HistoryAnswer).rows
     assert isinstance(row, SpanRow)
-    assert row.min == (None if low is None else float(low))
+    assert row.min == low
     assert row.mean == (None if mean is None else pytest.approx(mean))
 
 
