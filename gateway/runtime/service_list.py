@@ -12,7 +12,6 @@ from gateway.core.alarms import Alarms
 from gateway.core.feature import Stage
 from gateway.core.service import Service
 from gateway.core.written_values import WrittenValues
-from gateway.core.written_values import WrittenValues
 from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.deliveries import Deliveries
