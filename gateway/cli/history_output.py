@@ -12,7 +12,7 @@ import msgspec
 from rich.console import Console
 from rich.text import Text
 
-from gateway.core.formatting import duration, exact
+from gateway.core.formatting import duration, rounded
 from gateway.core.quality import REASON_NAMES, SPAN_START
 from gateway.pipeline.plan.spreadsheet import csv_cell
 from gateway.pipeline.views.history import GapRow, HistoryAnswer, Row, SpanRow, ValueRow
@@ -29,7 +29,6 @@ SPAN_START_NAME: Final = REASON_NAMES[SPAN_START]
 _NAME_WIDTH_MAX: Final = 28
 _SPAN_NAME_WIDTH_MAX: Final = 18
 _NUMBER_WIDTH: Final = 10
-_FRACTIONS_BELOW: Final = 2**52  # larger floats are integers
 
 
 def write_csv(pages: Iterator[HistoryAnswer], rows_max: int | None, out: TextIO) -> int:
@@ -172,12 +171,7 @@ def _width(title: str) -> int:
 
 
 def _format_number(number: float | None) -> str:
-    """Format a number. Only its fraction is rounded: to six significant digits, but at least two decimals."""
-    if number is None:
-        return "-"
-    if isinstance(number, int) or abs(number) >= _FRACTIONS_BELOW:
-        return exact(number)
-    return f"{number:.2f}".rstrip("0").rstrip(".") if abs(number) >= 1000 else f"{number:.6g}"
+    return "-" if number is None else rounded(number)
 
 
 def _format_value(value: PlainValue) -> str:

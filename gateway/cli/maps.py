@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.core.formatting import format_count
+from gateway.core.formatting import exact, format_count
 from gateway.terminal.json_output import emit, is_json, json_option
 from gateway.terminal.parameters import configuration
 from gateway.terminal.text import echo
@@ -243,7 +243,7 @@ def _describe_write(write: Any) -> str:
     if write is None:
         return ""
     low, high = write.min, write.max
-    ends = [f"{end:g}" if end is not None else "" for end in (low, high)]
+    ends = [exact(end) if end is not None else "" for end in (low, high)]
     return "yes" if low is None and high is None else " to ".join(ends).strip()
 
 

@@ -16,6 +16,7 @@ from gateway.config.scalars import choice, format_choices, format_value
 from gateway.config.values import Deadband, Duration, Text, fault
 from gateway.core.alarms import SILENT
 from gateway.core.errors import Problem
+from gateway.core.formatting import exact
 from gateway.core.point import NUMBER_TYPES, ValueType
 
 Priority: TypeAlias = Literal["low", "medium", "high", "urgent"]
@@ -225,7 +226,7 @@ class TagAlarm(_Alarm):
                 yield Problem((name,), problem, "when: VALUE, because only numeric tags have limits")
         for (below, lower), (above, upper) in pairwise(limits):
             if lower.limit >= upper.limit:
-                problem = f"{above} {upper.limit:g} with {below} {lower.limit:g}"
+                problem = f"{above} {exact(upper.limit)} with {below} {exact(lower.limit)}"
                 yield Problem((above,), problem, f"a limit above {below}")
         yield from self._deadband_problems(limits, value_range)
         if self.when is not None:
@@ -251,10 +252,13 @@ class TagAlarm(_Alarm):
             others = [other.limit for kind, other in limits if (kind in _ABOVE) is not is_above]
             bound = max([low, *others]) if is_above else min([high, *others])
             if size and (clears <= bound if is_above else clears >= bound):
-                problem = f"a deadband of {size:g}, with which {name} {limit.limit:g} clears at {clears:g}"
+                problem = (
+                    f"a deadband of {exact(size)}, with which {name} {exact(limit.limit)} "
+                    f"clears at {exact(clears)}"
+                )
                 side = "above" if is_above else "below"
                 yield Problem(
-                    ("deadband",), problem, f"a smaller deadband: {name} must clear {side} {bound:g}"
+                    ("deadband",), problem, f"a smaller deadband: {name} must clear {side} {exact(bound)}"
                 )
                 return
 

@@ -99,3 +99,12 @@ def exact(number: float) -> str:
     if isinstance(number, int) or (number.is_integer() and abs(number) <= 2**53):
         return str(int(number))
     return f"{number:.15g}"  # 15 digits survive any float
+
+
+def rounded(number: float, *, digits: int = 6) -> str:
+    """Format a value with `digits` significant digits, or with two decimals if that is more precise."""
+    if isinstance(number, int) or abs(number) >= 2**52:  # larger floats are integers
+        return exact(number)
+    if abs(number) >= 10 ** (digits - 3):
+        return f"{number:.2f}".rstrip("0").rstrip(".")
+    return f"{number:.{digits}g}"

@@ -14,7 +14,7 @@ from gateway.api.query import (
     printable_parameter,
 )
 from gateway.core.alarms import SILENCED, AlarmAction, AlarmPriority, AlarmState, AlarmValue
-from gateway.core.formatting import rfc3339
+from gateway.core.formatting import rfc3339, rounded
 from gateway.core.quality import describe
 
 PATH: Final = "/v1/alarms"
@@ -55,7 +55,7 @@ class AlarmView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         raised = self.value if self.onset_value is None else self.onset_value
         if raised is None:
             return ""
-        value = f"{raised:.6g}" if isinstance(raised, float) else str(raised)
+        value = rounded(raised) if isinstance(raised, float) else str(raised)
         if isinstance(raised, bool):
             value = value.lower()
         return f"{value} {self.unit}".rstrip()

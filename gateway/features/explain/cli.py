@@ -14,6 +14,7 @@ import click
 import msgspec
 
 from gateway.core.errors import GatewayError, LinkError
+from gateway.core.formatting import rounded
 from gateway.terminal.json_output import emit, is_json, json_option
 from gateway.terminal.parameters import config_option, configuration
 from gateway.terminal.url_option import gateway_options
@@ -299,7 +300,7 @@ def _outcome_text(outcome: Outcome, unit: str) -> Text:
     from gateway.core.quality import describe
 
     value, quality = outcome
-    formatted = "" if value is None else f"{value:.6g}" if isinstance(value, float) else str(value)
+    formatted = "" if value is None else rounded(value) if isinstance(value, float) else str(value)
     text = Text(f"{formatted} {unit}".strip() if formatted else "")
     if quality:
         text.append("  " if formatted else "").append(describe(quality), style=_colour(quality))

@@ -7,6 +7,7 @@ from typing import Final
 
 import click
 
+from gateway.core.formatting import rounded
 from gateway.terminal.json_output import emit, json_option
 from gateway.terminal.url_option import gateway_options
 
@@ -34,9 +35,10 @@ def forecast(tag: str, ahead: str, url: str) -> None:
     with closing(GatewayClient(url, timeout_s=RESPONSE_TIMEOUT_S)) as client:
         advice = client.query(PATH, {"tag": tag, "ahead": ahead}, Advice)
     unit = f" {advice.unit}" if advice.unit else ""
+    value, low, high = (rounded(number, digits=4) for number in (advice.value, advice.low, advice.high))
     emit(
         advice,
-        f"{advice.tag} at {advice.time}: {advice.value:.4g}{unit}",
-        f"  with {advice.confidence:.0%} probability between {advice.low:.4g} and {advice.high:.4g}{unit}",
+        f"{advice.tag} at {advice.time}: {value}{unit}",
+        f"  with {advice.confidence:.0%} probability between {low} and {high}{unit}",
         f"  by {advice.by}{'; clamped to the tag range' if advice.clamped else ''}",
     )

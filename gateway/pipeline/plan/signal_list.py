@@ -9,6 +9,7 @@ import msgspec
 
 from gateway.config.calculated import CalculatedTag, ResettableCounterTag
 from gateway.config.site import Site, TagSpec
+from gateway.core.formatting import exact
 from gateway.core.point import INTERNAL_PREFIX, Point
 from gateway.pipeline.plan.planners import Planners
 from gateway.pipeline.plan.spreadsheet import Cell
@@ -83,7 +84,7 @@ def _tag_cells(tag: TagSpec, point: Point) -> Iterator[Cell]:
     if write is None:
         yield ""
     else:
-        limits = [f"{end:g}" if end is not None else "" for end in (write.min, write.max)]
+        limits = [exact(end) if end is not None else "" for end in (write.min, write.max)]
         yield " to ".join(limits).strip() if any(limits) else "yes"
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
 import pytest
 
 from gateway.core.alarms import REMOVED_COMMENT, AlarmAction, AlarmPriority, AlarmState
@@ -156,6 +157,7 @@ def test_a_cleared_alarm_shows_the_value_that_raised_it() -> None:
     rig.set_condition(False, 2, value=0)
     view = alarm_view(rig.state())
     assert (view.value, view.onset_value, view.value_text()) == (0, 95, "95 %")
+    assert msgspec.structs.replace(view, onset_value=1234568.5).value_text() == "1234568.5 %"
     rig.set_condition(True, 3, value=92)
     assert alarm_view(rig.state()).value_text() == "92 %"
 
