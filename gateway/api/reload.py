@@ -21,10 +21,11 @@ if TYPE_CHECKING:  # the command line imports this module
 RELOAD_PATH: Final = "/v1/reload"
 
 
-class ReloadResult(msgspec.Struct, frozen=True):
+class ReloadResult(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of a reload. If there are errors, the previous configuration is still running."""
 
     errors: tuple[str, ...]
+    restart_pending: tuple[str, ...] = ()  # changed sections that apply at the next start
 
 
 def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route | Fallback, ...]:
@@ -32,9 +33,10 @@ def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route |
 
     async def reload(_request: Request) -> Response:
         try:
-            return json_response(ReloadResult(tuple(await configuration.reload())))
+            errors = await configuration.reload()
         except asyncio.CancelledError:
             raise ApiError(503, "the gateway stopped during the reload") from None
+        return json_response(ReloadResult(tuple(errors), tuple(configuration.restart_pending())))
 
     async def snapshot(request: Request) -> Response:
         probe = dict(parse_qsl(request.query)).get("probe", Probing.NONE)

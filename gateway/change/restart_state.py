@@ -24,5 +24,10 @@ class RestartState(Part):
 
     def health(self) -> ServiceHealth:
         """Return a warning for a pending restart and for a fallback, if any."""
-        pending = f"a restart is pending: changes to {', '.join(self.pending)} apply at the next start"
-        return ServiceHealth(warnings=tuple(filter(None, [self.fallback, pending if self.pending else ""])))
+        return ServiceHealth(warnings=tuple(filter(None, [self.fallback, pending_notice(self.pending)])))
+
+
+def pending_notice(sections: tuple[str, ...]) -> str:
+    """Return the message about changed sections that need a restart, or "" if there are none."""
+    names = ", ".join(sections)
+    return f"a restart is pending: changes to {names} apply at the next start" if names else ""

@@ -38,13 +38,18 @@ def reload(state: Path | None) -> None:
         if error.was_connected:
             raise GatewayError(f"the result of the reload is unknown: {error}") from error
         raise
-    require_applied(body)
+    notice = require_applied(body)
     echo("configuration applied")
+    if notice:
+        echo(notice)
 
 
-def require_applied(body: bytes) -> None:
-    """Raise `ConfigError` with the errors if the response to a reload has any."""
+def require_applied(body: bytes) -> str:
+    """Return the notice of a pending restart, or "". Raises `ConfigError` if the reload had errors."""
     from gateway.api.reload import ReloadResult
+    from gateway.change.restart_state import pending_notice
 
-    if errors := msgspec.json.decode(body, type=ReloadResult).errors:
+    result = msgspec.json.decode(body, type=ReloadResult)
+    if errors := result.errors:
         raise ConfigError("\n".join((*errors, "configuration rejected; the previous one is still running")))
+    return pending_notice(result.restart_pending)

@@ -6,6 +6,7 @@ import atexit
 import faulthandler
 import logging
 import os
+import signal
 import sys
 from functools import partial
 from pathlib import Path
@@ -50,6 +51,10 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
 
     It runs until Ctrl-C or SIGTERM.
     """
+    # SIGHUP would end the process until the gateway installs its own handler, which can take seconds.
+    early_signals: set[int] = set()
+    signal.signal(signal.SIGHUP, lambda number, _frame: early_signals.add(number))
+
     from gateway.aio.heap import LongLived, disable_full_collections
 
     disable_full_collections()  # call this first, so that it also covers the imports below
@@ -96,6 +101,8 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
             long_lived.freeze()
             if gateway is not None and not gateway.is_started:
                 record_state(config, state_dir)
+            if early_signals:
+                signal.raise_signal(early_signals.pop())
             if console is not None:
                 console.start()
 
@@ -164,6 +171,7 @@ def _run_requested_steps(config: Path, state: Path) -> None:
 
 def _restart_process(console: ConsoleChild | None) -> None:
     """Re-execute this process, which needs no service manager and keeps the process ID."""
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # survives exec; the new process reads the files anyway
     if console is not None:
         console.hand_over()
     logging.shutdown()  # flush the queued log records

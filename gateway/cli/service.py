@@ -154,7 +154,8 @@ def reload_gateway(state: Path, pid: int) -> None:
         return _send_sighup(pid, "the running release does not report it")
     if response.status != 200:
         raise GatewayError(f"the reload failed: {response.body.decode(errors='replace')}")
-    require_applied(response.body)
+    if notice := require_applied(response.body):
+        echo(notice)
     return None
 
 

@@ -1,5 +1,10 @@
 """`gateway reload` applies an edited configuration, and reports the result."""
 
+import subprocess
+import sys
+
+import yaml
+
 from gateway.terminal import locate
 from tests.cli.command_rig import run
 
@@ -28,3 +33,42 @@ def test_the_installed_gateway_is_not_reloaded_instead_of_a_stopped_one(
     result = run("reload")
     assert result.returncode == 1
     assert "no gateway is responding" in result.stderr
+
+
+def test_a_change_that_needs_a_restart_is_named(site):
+    file = site.gateway.config_dir / "gateway.yaml"
+    original = file.read_text()
+    edited = yaml.safe_load(original)
+    edited.setdefault("journal", {})["history"] = {"keep": "17d"}
+    file.write_text(yaml.safe_dump(edited))
+    pending = site.run("reload")
+    file.write_text(original)
+    assert site.run("reload").stdout == "configuration applied\n"
+    assert pending.returncode == 0
+    assert "changes to journal apply at the next start" in pending.stdout
+
+
+# Runs the command line, which gets SIGHUP just after it has read the configuration.
+SIGNALLED_START = """
+import logging, signal
+from gateway.cli.main import main
+
+def send_signal(record):
+    if record.msg == "using a new state directory":
+        signal.raise_signal(signal.SIGHUP)
+    return True
+
+signal.signal(signal.SIGHUP, signal.SIG_DFL)
+logging.getLogger("gateway").addFilter(send_signal)
+main()
+"""
+
+
+def test_sighup_during_the_start_reloads_afterwards(tmp_path):
+    (tmp_path / "gateway.yaml").write_text("version: 1\ngateway: {name: g}\nhttp: {listen: '127.0.0.1:0'}\n")
+    command = [sys.executable, "-c", SIGNALLED_START, "run", tmp_path, "--state", tmp_path / "state"]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            assert any("configuration unchanged" in line for line in process.stderr)
+        finally:
+            process.kill()

@@ -163,7 +163,7 @@ class Supervisor:
                 self._start_gateway()
         elif self._liveness.has_expired:
             self._abort()
-        elif self._liveness.is_ready:  # until then, SIGHUP would terminate the gateway
+        elif self._liveness.is_ready:  # until then, SIGHUP could terminate the gateway
             if self._is_reload_requested:
                 self._is_reload_requested = False
                 os.kill(self._pid, signal.SIGHUP)
