@@ -8,7 +8,7 @@ marks.
 from __future__ import annotations
 
 import re
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, Protocol, runtime_checkable
 
 import msgspec
 from pydantic import GetJsonSchemaHandler
@@ -49,6 +49,16 @@ class SecretInUrl(SecretMark, frozen=True):
     """The value is a URL whose login and query values are secrets. Its host and path are not."""
 
     kind: ClassVar[str] = "url"
+
+
+@runtime_checkable
+class ParsedLoginUrl(Protocol):
+    """A parsed value of a `SecretInUrl` key in which only the login can be a secret."""
+
+    @property
+    def login(self) -> str:
+        """The percent-encoded text between `//` and `@`."""
+        ...
 
 
 class SecretEntries(SecretMark, frozen=True):

@@ -16,7 +16,7 @@ from pydantic import BaseModel
 from gateway.api.connections.proposal import Proposal
 from gateway.config.bounded_read import read_regular
 from gateway.config.secret_fields import Shape, fields_of
-from gateway.config.secret_marks import Secret, SecretEntries, SecretInUrl
+from gateway.config.secret_marks import ParsedLoginUrl, Secret, SecretEntries, SecretInUrl
 from gateway.config.values import FileRef
 from gateway.core.connection_test import Connection
 
@@ -119,6 +119,8 @@ def _secrets_in(value: object, shape: Shape, key: str) -> Iterator[_Secret]:
         return
     elif isinstance(mark, FileRef) and mark.secret:
         yield _Secret(key, _content(Path(str(value))), Path(str(value)))
+    elif isinstance(mark, SecretInUrl) and isinstance(value, ParsedLoginUrl):
+        yield _Secret(key, f"//{value.login}@".encode())  # the rest is normalised, so it is not as typed
     elif isinstance(mark, Secret | SecretEntries) or (
         isinstance(mark, SecretInUrl) and set("@?").intersection(str(value))
     ):

@@ -252,8 +252,7 @@ class DraftEditor:
 
     async def _faults(self, draft: OpenDraft, lines: Sequence[str]) -> list[Fault]:
         def convert() -> list[Fault]:
-            directory = self.drafts.files().config_dir
-            prefix = str(directory) if directory.is_absolute() else ""
+            prefix = str(self.drafts.files().config_dir.absolute())  # connection tests use absolute paths
             return faults_with_paths(self.drafts.shared_workspace(draft), lines, directory=prefix)
 
         return await self._run(convert) if lines else []

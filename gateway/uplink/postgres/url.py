@@ -39,9 +39,14 @@ class DatabaseUrl(msgspec.Struct, frozen=True):
     database: str
     is_tls: bool | None = None  # None without `sslmode`
 
+    @property
+    def login(self) -> str:
+        """The user name as it is written in the URL."""
+        return quote(self.user, "")
+
     def __str__(self) -> str:
         query = {None: "", False: "?sslmode=disable", True: "?sslmode=verify-full"}[self.is_tls]
-        return f"postgresql://{quote(self.user, '')}@{self.address}/{quote(self.database, '')}{query}"
+        return f"postgresql://{self.login}@{self.address}/{quote(self.database, '')}{query}"
 
     @classmethod
     def __get_pydantic_core_schema__(cls, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:

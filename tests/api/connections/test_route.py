@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import json
+from pathlib import Path
 
 import pytest
 
@@ -175,3 +176,15 @@ def test_the_banner_of_another_service_fails_and_is_not_shown(tmp_path, entries)
 
     with recording(greeting=BANNER) as peer:
         asyncio.run(main(peer))
+
+
+def test_an_error_has_its_field_if_the_site_was_started_with_a_relative_path(tmp_path, monkeypatch):
+    async def main():
+        async with running(Path()) as rig:
+            body = body_of("uplinks.u", {"uplinks.u": {"kind": "mqtt", "url": "127.0.0.1"}})
+            _, problem = await rig.request("POST /config/test", body)
+            [fault] = problem["faults"]
+            assert (fault["file"], fault.get("path")) == ("gateway.yaml", ["uplinks", "u", "url"])
+
+    monkeypatch.chdir(tmp_path)
+    asyncio.run(main())

@@ -101,3 +101,19 @@ def test_a_webhook_gets_stored_headers_only_at_its_url_and_no_redirect_is_follow
         redirect += "Content-Length: 10\r\n\r\nClassified"
         with recording(respond=lambda _: redirect.encode()) as redirecting:
             asyncio.run(main(own, other, redirecting))
+
+
+def test_a_typed_database_url_need_not_be_in_its_normal_form(tmp_path):
+    async def main(peer):
+        async with running(tmp_path) as rig:
+            for url in (
+                f"postgres://anna@{peer.address}/plant",
+                f"postgresql://anna@{peer.address}/plant?sslmode=require",
+            ):
+                result = await rig.new("uplinks.u", {"kind": "postgres", "url": url})
+                assert_result(result, "failed")
+                assert result["retype"] == []
+
+    with recording(respond=lambda _: NO_CONTENT) as peer:
+        asyncio.run(main(peer))
+    assert len(peer.connections) == 2
