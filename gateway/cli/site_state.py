@@ -96,4 +96,15 @@ def _nearby_state(config: Path) -> Path | None:
     """Return the likely state of a site without a record, which an older release or another user has run."""
     directory = _main_file(config).parent
     candidates = (default_state_dir(directory), directory / "state", directory.parent / "state")
-    return next(filter(_was_used, candidates), None)
+    of_other_sites = _recorded_states(config)
+    return next(
+        (path for path in candidates if _was_used(path) and path.resolve() not in of_other_sites), None
+    )
+
+
+def _recorded_states(config: Path) -> set[Path]:
+    """Return the state directories of all sites that have a record."""
+    try:
+        return {link.resolve() for link in _record(config).parent.iterdir()}
+    except (OSError, RuntimeError):  # as in `_recorded_state`
+        return set()

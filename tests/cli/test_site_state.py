@@ -79,3 +79,9 @@ def test_a_home_that_cannot_be_written_does_not_stop_the_start(start, caplog):
     Path("home").touch()
     assert start("a") == ""
     assert "cannot record" in caplog.text
+
+
+def test_a_new_site_is_not_pointed_to_the_state_of_another_site(start, monkeypatch):
+    start("state", "other.yaml")
+    monkeypatch.chdir("site")
+    assert start("state", ".") == ""
