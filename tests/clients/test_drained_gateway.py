@@ -70,7 +70,7 @@ client.close();
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @in_loop
 async def test_javascript_client_moves_to_the_gateway_named_by_the_drain() -> None:
     async with two_gateways() as (address, leave):

@@ -107,7 +107,7 @@ async def test_unreachable_gateway_raises_unavailable_or_is_skipped(tmp_path: Pa
         await client.write("a", "1")
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @in_loop
 async def test_interrupted_uploads_and_downloads_resume(tmp_path: Path) -> None:
     dropper, content = ResponseDropper(), random.Random(7).randbytes(5 * MIB + 3)
@@ -175,7 +175,7 @@ async def test_a_chunk_on_a_live_connection_gets_two_minutes(
         assert waits == expected
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @in_loop
 async def test_a_long_wait_ends_when_the_gateway_is_frozen(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(liveness, "PROBE_EVERY_S", 0.0)
@@ -311,7 +311,7 @@ console.log(JSON.stringify({ held, isSame, wasThere, heard }));
 """
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @in_loop
 async def test_javascript_sdk_recovers_from_lost_responses(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -50,7 +50,7 @@ async def test_acknowledges_in_order_and_only_after_the_commit():
         assert (connect.client_id, connect.clean_start) == ("gateway-gw-link-sensors", False)
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @pytest.mark.parametrize(("window", "reads_max"), [(5, 1000), (20, 250), (500, 150)])
 @virtual
 async def test_busy_link_reads_messages_together_without_falling_behind(window, reads_max):
@@ -132,7 +132,7 @@ async def test_message_of_an_earlier_subscription_is_queued_however_late_it_come
         assert [delivery.is_queued for delivery in driver.deliveries] == [True, False]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @virtual
 async def test_steady_traffic_stays_live_and_an_overload_does_not():
     async with ScriptedBroker(window=10) as broker, Driver(broker.port, commit_s=0.05) as driver:

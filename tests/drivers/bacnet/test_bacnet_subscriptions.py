@@ -180,7 +180,7 @@ async def test_changes_wait_while_the_storage_is_blocked(site):
     assert [value for value, _ in site.sink.for_tag("t")] == [2.0, 3.0, 2.0]
 
 
-@pytest.mark.long
+@pytest.mark.integration
 @reaches("drivers.bacnet.subscriptions.WAITING_MAX")
 @in_virtual_time
 async def test_discarded_notifications_are_counted_and_read_again(site):
