@@ -92,7 +92,7 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "gateway/runtime/attached_service.py": ("service/alarms",),  # any service while it starts
     "gateway/cluster/storage/service.py": ("service/storage",),
     "gateway/cluster/storage/components.py": (
-        _NO_PLANT,  # the listeners of the storage process
+        "server/storage grpc",
         "index/storage labels",
         "replica/objects",
         "replica/objects of member 3",

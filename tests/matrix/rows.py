@@ -222,6 +222,11 @@ SITES: Final[Mapping[str, Row]] = {
         others=_NO_PEER,
     ),
     **{f"service/{name}": row(others=_EMPTY) for name in ("links", "servers", "uplinks")},
+    "server/storage grpc": row(
+        refuse=Named(10),
+        crash=Skipped("it runs in the process of service/storage"),
+        others=Skipped("grpcio handles single clients; see tests/cluster/storage/test_grpc_listener.py"),
+    ),
     "service/storage": row(hang=Named(45), crash=Named(45), others=_NO_PEER),
 }
 """Two sites of one gateway each, in real time: `stores.py`."""

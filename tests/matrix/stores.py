@@ -16,6 +16,8 @@ from typing import Any, Final
 from unittest.mock import patch
 
 import grpc
+from grpc_health.v1.health_pb2 import HealthCheckRequest
+from grpc_health.v1.health_pb2_grpc import HealthStub
 
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.storage.generated import storage_service_pb2 as m
@@ -34,6 +36,8 @@ from tests.system.waiting import LOOPBACK, Background, until
 from tests.timeouts import scaled_timeout
 
 OBJECT_BYTES: Final = 100_000
+OPEN_FILES: Final = 256
+GRPC_CONNECTIONS: Final = 112  # the limit of a storage process with OPEN_FILES
 
 
 class Stores:
@@ -214,6 +218,20 @@ class Sites(Stores):
         )
 
     @contextlib.contextmanager
+    def _listener_filled(self) -> Iterator[None]:
+        """Restart the near storage process with a low limit, and connect that many idle clients."""
+        self.near.stop()
+        until(self.findings, "a finding about the stopped storage process", within_s=45)
+        self.near.start("prlimit", f"--nofile={OPEN_FILES}")
+        until(lambda: not self.findings(), lambda: f"no finding: {self.findings()}")
+        own_connection = [("grpc.use_local_subchannel_pool", 1)]
+        with contextlib.ExitStack() as clients:
+            for _ in range(GRPC_CONNECTIONS):
+                channel = clients.enter_context(grpc.insecure_channel(self.near.address, own_connection))
+                HealthStub(channel).Check(HealthCheckRequest(), timeout=scaled_timeout(10))
+            yield
+
+    @contextlib.contextmanager
     def inject_fault(self, component: str, fault: Fault) -> Iterator[None]:
         """Apply the fault, and repair it at the end of the block."""
         if component.startswith("index/"):
@@ -225,6 +243,9 @@ class Sites(Stores):
                 path.mkdir()  # ... and no new one can be created
                 yield
             path.rmdir()
+        elif component == "server/storage grpc":
+            with self._listener_filled():
+                yield
         elif component == "service/storage":
             with _process_blocked(self.near, fault):
                 yield
