@@ -52,6 +52,10 @@ class ServedUnit:
         self.maps: Final = maps
         self._decoders: Final = decoders
 
+    def can_write(self, served: Served) -> bool:
+        """Return whether `served` is a writable point of this unit."""
+        return served in self._decoders
+
     def decode(self, served: Served, data: bytes) -> Value:
         """Decode the value that a client wrote to a point."""
         if served.table.has_bits:
@@ -70,6 +74,14 @@ class ConnectionHost(Protocol):
         self, partial: list[Write], compose: Callable[[], list[Write] | ExceptionCode]
     ) -> DeferredWrite:
         """Start a mask write; see `ServerWrites.modify`."""
+        ...
+
+    def lagging(self) -> Mapping[Served, Value]:
+        """Return the writes that no reading shows yet; see `ServerWrites.lagging`."""
+        ...
+
+    def reject_write_back(self, write: Write) -> DeferredWrite:
+        """Start a rejection; see `ServerWrites.reject_write_back`."""
         ...
 
 
@@ -91,6 +103,8 @@ class PointModel:
         self._get_snapshot: Final = get_snapshot
         self._permission: Final = permission
         self._host: Final = host
+        # by unit and point: the register as this client last read it, if that lacked a write to the point
+        self._early_reads: Final[dict[tuple[int, Served], bytes]] = {}
 
     def has_unit(self, unit: int) -> bool:
         """Return whether the server serves `unit`."""
@@ -104,7 +118,34 @@ class PointModel:
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
         """Return holding or input registers, or an exception code."""
         result = self._read(unit, table, start, count)
-        return result if isinstance(result, ExceptionCode) else bytes(result)
+        if isinstance(result, ExceptionCode):
+            return result
+        data = bytes(result)
+        if table is Table.HOLDING_REGISTERS:
+            self._record_early_reads(unit, start, data)
+        return data
+
+    def _record_early_reads(self, unit: int, start: int, data: bytes) -> None:
+        for key in [key for key in self._early_reads if key[0] == unit and _register(key[1], start, data)]:
+            del self._early_reads[key]
+        served_unit = self._units[unit]
+        for served, written in self._host.lagging().items():
+            word = _register(served, start, data)
+            if word and served_unit.can_write(served) and served_unit.decode(served, word) != written:
+                self._early_reads[unit, served] = word
+
+    def _find_write_back(self, unit: int, start: int, data: bytes, writes: list[Write]) -> Write | None:
+        """Return a write that repeats outdated bits from this client's last read, while other bits change.
+
+        Such a request may or may not be meant to undo the earlier write. Each read is considered only once.
+        """
+        found = None
+        for write in writes if self._early_reads else ():
+            word = self._early_reads.pop((unit, write.served), None)
+            is_modified = word != _register(write.served, start, data)
+            if word and is_modified and self._units[unit].decode(write.served, word) == write.value:
+                found = write
+        return found
 
     def _read(self, unit: int, table: Table, start: int, count: int) -> bytes | bytearray | ExceptionCode:
         if not self._permission.reads:
@@ -130,6 +171,11 @@ class PointModel:
         """Convert a mask write to commands for the points that have bits in `mask`."""
 
         def compose() -> list[Write] | ExceptionCode:
+            whole = self._point_writes(
+                unit, Table.HOLDING_REGISTERS, address, bits.to_bytes(2, "big"), named=mask
+            )
+            if isinstance(whole, ExceptionCode) or not _partly_named(whole, mask):
+                return whole  # no bits are kept, so bad values in the register do not matter
             content = self._read(unit, Table.HOLDING_REGISTERS, address, 1)
             if isinstance(content, ExceptionCode):
                 return content
@@ -139,7 +185,7 @@ class PointModel:
         writes = compose()
         if isinstance(writes, ExceptionCode):
             return writes
-        partial = [write for write in writes if (wire_mask(write.served.field) or 0xFFFF) & ~mask]
+        partial = _partly_named(writes, mask)
         if any(write.served.is_command_only for write in partial):  # it shows no bits that could be kept
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         return self._host.modify(partial, compose) if partial else self._host.execute(writes)
@@ -148,7 +194,10 @@ class PointModel:
         self, unit: int, table: Table, start: int, data: bytes
     ) -> ExceptionCode | DeferredWrite | None:
         writes = self._point_writes(unit, table, start, data)
-        return writes if isinstance(writes, ExceptionCode) else self._host.execute(writes)
+        if isinstance(writes, ExceptionCode):
+            return writes
+        write_back = self._find_write_back(unit, start, data, writes)
+        return self._host.execute(writes) if write_back is None else self._host.reject_write_back(write_back)
 
     def _point_writes(
         self, unit: int, table: Table, start: int, data: bytes, *, named: int = 0xFFFF
@@ -162,6 +211,17 @@ class PointModel:
         return register_map.writes(
             start, data, served.decode, self._get_snapshot, self._now_ns(), named=named
         )
+
+
+def _partly_named(writes: list[Write], mask: int) -> list[Write]:
+    """Return the writes to points that also have bits outside `mask`."""
+    return [write for write in writes if (wire_mask(write.served.field) or 0xFFFF) & ~mask]
+
+
+def _register(served: Served, start: int, data: bytes) -> bytes:
+    """Return a point's register from the block `data` at `start`, or nothing if it lies outside."""
+    at = 2 * (served.start - start)
+    return data[at : at + 2] if at >= 0 else b""
 
 
 class Client:
@@ -218,6 +278,14 @@ class Client:
     ) -> DeferredWrite:
         """Start a mask write; see `ServerWrites.modify`."""
         return self._defer(self._server.writes.modify(partial, compose, self._issuer))
+
+    def lagging(self) -> Mapping[Served, Value]:
+        """Return the writes that no reading shows yet; see `ServerWrites.lagging`."""
+        return self._server.writes.lagging()
+
+    def reject_write_back(self, write: Write) -> DeferredWrite:
+        """Start a rejection; see `ServerWrites.reject_write_back`."""
+        return self._defer(self._server.writes.reject_write_back(write, self._issuer))
 
     def _defer(self, result: Awaitable[ExceptionCode | None]) -> DeferredWrite:
         token = object()

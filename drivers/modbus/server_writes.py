@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter, defaultdict
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Final
 
 from drivers.modbus.register_map import Served, Write
@@ -27,9 +27,27 @@ class ServerWrites:
     def __init__(self, commands: CommandService) -> None:
         self.written: WrittenValues | None = None
         self._commands: Final = commands
-        # Both have at most one entry for each writable point.
+        # These have at most one entry for each writable point.
         self._in_progress: Final[Counter[tuple[str, str]]] = Counter()
         self._mask_locks: Final[defaultdict[Served, asyncio.Lock]] = defaultdict(asyncio.Lock)
+        self._shared: Final[dict[Served, Value]] = {}  # see `lagging`
+
+    def lagging(self) -> Mapping[Served, Value]:
+        """Return the values that clients wrote to shared registers, and that no reading shows yet."""
+        for served in [served for served in self._shared if not self._is_outdated(served)]:
+            del self._shared[served]
+        return self._shared
+
+    async def reject_write_back(self, write: Write, issuer: str) -> ExceptionCode:
+        """Reject a request that may undo a write only because its client read the register too early."""
+        reason = (
+            "found bits that were read before the device showed its last write, "
+            "expected a later reading, or function 22"
+        )
+        await self._commands.reject(
+            *write.served.tag, write.value, issuer=issuer, reason=reason, cause=RefusalCause.BUSY
+        )
+        return ExceptionCode.SERVER_DEVICE_FAILURE
 
     def needed(self, writes: Sequence[Write]) -> list[Write]:
         """Leave out the parts of registers that a request contains only because it writes whole registers."""
@@ -43,6 +61,7 @@ class ServerWrites:
         """
         tags = [write.served.tag for write in writes]
         self._in_progress.update(tags)
+        self._shared.update({write.served: write.value for write in writes if write.is_shared})
 
         async def run() -> ExceptionCode | None:
             try:

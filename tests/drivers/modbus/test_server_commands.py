@@ -81,6 +81,36 @@ async def test_client_reads_its_own_bits_and_may_pipeline_writes(tmp_path):
         assert plc.writes() == [LAMP_ON, JOG_ON, JOG_OFF]
 
 
+@pytest.mark.parametrize(
+    ("pdus", "response", "writes"),
+    [
+        (["06 0000 0002"], "8604", []),
+        (["06 0000 0002"] * 2, "06 0000 0002", [JOG_OFF, LAMP_ON]),
+        (["06 0000 0000"], "06 0000 0000", [JOG_OFF]),
+        (["06 0000 0003"], "06 0000 0003", [JOG_ON, LAMP_ON]),
+    ],
+)
+@in_virtual_time
+async def test_bits_that_were_read_too_early_undo_no_write(tmp_path, pdus, response, writes):
+    plc = LatePlc(1)
+    async with running(tmp_path, SITE % WORD, plc) as gateway:
+        await request(gateway, "06 0000 0001")
+        assert await request(gateway, "03 0000 0001", *pdus) == response
+        assert plc.writes() == [JOG_ON, *writes]
+
+
+@in_virtual_time
+async def test_mask_write_of_whole_points_needs_no_reading(tmp_path):
+    plc = LatePlc()
+    del plc.words[10]
+    async with running(
+        tmp_path, SITE % (WORD + ", d/speed: {at: 'hr:0', bit: 3, expr: value > 0, result: bool}"), plc
+    ) as gateway:
+        assert await request(gateway, "03 0000 0001") == "8304"
+        await request(gateway, "16 0000 fffe 0001")
+        assert plc.writes() == [JOG_ON]
+
+
 @in_virtual_time
 async def test_all_values_are_checked_before_the_first_is_written(tmp_path):
     plc = LatePlc()
