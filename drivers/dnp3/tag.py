@@ -70,6 +70,7 @@ class Dnp3Write(Write):
 class Dnp3Tag(Tag):
     """One point of an outstation."""
 
+    sends_backlog_first: ClassVar[bool] = True
     form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"), examples={"at": "ai:0"})
 
     at: PointAddressField = Field(

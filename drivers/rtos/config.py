@@ -194,7 +194,9 @@ class RtosTag(Tag):
 
     def device_traits(self) -> PointTraits:
         starts_work = self.at.is_start or self.at.is_image
-        return msgspec.structs.replace(super().device_traits(), is_repeatable=not starts_work)
+        return msgspec.structs.replace(
+            super().device_traits(), is_repeatable=not starts_work, is_trigger=self.at.is_start
+        )
 
     def place(self) -> str:
         return str(self.at)

@@ -76,6 +76,13 @@ def is_operated(device: PointTraits) -> bool:
     return not device.is_repeatable and device.command_kind is not PointKind.MEASUREMENT
 
 
+def is_impulse(device: PointTraits) -> bool:
+    """Return whether a write reaches the device as a pulse, a trigger or a step, which no reading shows."""
+    return is_operated(device) and (
+        device.can_pulse or device.is_trigger or device.command_kind is PointKind.STEP
+    )
+
+
 def is_value_of(value: Value, kind: ValueType) -> bool:
     """Return whether `value` is None or has the given type."""
     if value is None:

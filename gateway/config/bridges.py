@@ -13,6 +13,7 @@ from pydantic import BeforeValidator, Field, WithJsonSchema
 from gateway.config.bridge_types import (
     CODE_REMEDIES,
     TYPE_DESCRIPTIONS,
+    is_impulse,
     is_operated,
     is_value_of,
     kind_problem,
@@ -138,7 +139,14 @@ class DeviceBridge(BridgeSource):
         "set-points",
         description="When a target that has another value is written again. set-points: after an outage, "
         "except switches; on-return: switches too; always: also after a local change; never: not at all, and "
-        "the difference is not reported. Pulses, steps and double commands are never repeated.",
+        "the difference is not reported. With on-return and always, a double command is also sent at "
+        "startup if the target differs. Pulses and steps are never repeated.",
+    )
+    events: Literal["every", "changes"] | None = Field(
+        None,
+        description="Whether an event that repeats the previous value is written. every: yes, as for a "
+        "button; changes: no, as for a state that each message contains. Default: yes, except after a lost "
+        "connection.",
     )
     report: Report = Field(
         default_factory=defaults(Report), description="Which values are written, and how often."
@@ -295,7 +303,7 @@ class Bridges:
             if mismatch is not None:
                 self._errors.add((locate(node, mismatch.path, position), mismatch.found, mismatch.expected))
                 continue
-            for warning in _warnings(model, source_traits, self._tag(target).device_traits()):
+            for warning in _warnings(model, self._tag(source), self._tag(target).device_traits()):
                 self._errors.warn((locate(node, warning.path, position), warning.found, warning.expected))
             if model.expr is None and (reason := kind_problem(source_traits, target_traits)):
                 found = f"{source.name}, which is not written to {target.name} because {reason}"
@@ -387,18 +395,22 @@ def _type_mismatch(
     return None
 
 
-def _warnings(model: DeviceBridge, source: PointTraits, target: PointTraits) -> Iterator[Problem]:
+def _warnings(model: DeviceBridge, source: Tag, target: PointTraits) -> Iterator[Problem]:
     """Yield the settings that are valid, but do not have the effect that they suggest."""
     is_truth_test = (model.expr or "").replace(" ", "") in {"value!=0", "value>0", "bool(value)"}
-    if source.kind is PointKind.DOUBLE and is_truth_test:
+    if source.traits().kind is PointKind.DOUBLE and is_truth_test:
         found = "an expr that is also true while the double point is off (1)"
         yield Problem(("expr",), found, "no expr: a double point is converted to a switch without one")
     if not is_operated(target):
         return
+    if source.is_message_field and model.events is None:
+        found = "a pulse, step or double command that a message can send again by repeating its value"
+        expected = "events: changes if the messages report a state, or events: every if each is a command"
+        yield Problem(("to",), found, expected)
     for path, is_set in (
         (("report", "heartbeat"), model.report.heartbeat_ns > 0),
         (("report", "on"), model.report.on == "scan"),
-        (("restore",), model.restore in {"on-return", "always"}),
+        (("restore",), model.restore in {"on-return", "always"} and is_impulse(target)),
     ):
         if is_set:
             found = f"{path[-1]!r} for a pulse, step or double command, which is never repeated"

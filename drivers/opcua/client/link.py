@@ -248,7 +248,10 @@ class OpcUaTag(Tag):
         return ValueType.STRUCTURE if self.events else ValueType(self.type)
 
     def device_traits(self) -> PointTraits:
-        return msgspec.structs.replace(super().device_traits(), is_repeatable=self.call is None)
+        is_trigger = self.call is not None and not self.call.has_value
+        return msgspec.structs.replace(
+            super().device_traits(), is_repeatable=self.call is None, is_trigger=is_trigger
+        )
 
     def place(self) -> str:
         return "" if self.call is not None or self.events else str(self.at)

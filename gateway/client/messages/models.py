@@ -111,6 +111,7 @@ class MessageKeys(Model):
 class MessageTag(Tag):
     """A field of a message."""
 
+    is_message_field: ClassVar[bool] = True
     form_hints: ClassVar[FormHints] = FormHints(
         common=("at", "type"), labels={"at": "Field"}, examples={"at": "power.battery"}
     )

@@ -11,7 +11,7 @@ import msgspec
 
 from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value
-from gateway.core.quality import Quality, of_value
+from gateway.core.quality import STALE, SUBSTITUTED, Quality, of_value
 from gateway.pipeline.bridges.loop_detector import LoopDetector
 from gateway.pipeline.bridges.route import BAD_CODE, Route, TargetKind
 
@@ -21,6 +21,7 @@ RETRY_DELAY_NS: Final = 1_000_000_000  # retry delay after a transient rejection
 # Limit (Commands): Edges of a switching signal that wait for one bridge target.
 # Beyond: Only the newest is written, and health has a warning for a minute.
 EDGES_MAX: Final = 64
+RESTART_WITHIN_NS: Final = 15_000_000_000  # a write may be the cause of an outage that follows this soon
 
 
 class Report(enum.Enum):
@@ -59,6 +60,7 @@ class ActiveRoute:
         self.queue: Final[list[DesiredValue]] = []  # more than one only for the edges of a switching signal
         self.not_before_ns = 0
         self.seen: tuple[Value, Quality] | None = None  # the source's last report
+        self.event_ns: int | None = None  # the source's own time of its last event
         self.is_held = False  # the source has no value to write
         self.is_stopped = False  # by a feedback loop or a reload
         self.obstacle = ""  # why the queue does not advance
@@ -68,12 +70,15 @@ class ActiveRoute:
         self.doubt_ns = 0  # earlier readings do not resolve the doubt
         self.local: Value = None  # the value to which an operator or another sender changed the target
         self.tries = 0  # commands for the desired value that the target has not shown
+        self.restarts = 0  # consecutive writes of the desired value that an outage followed closely
         self.overflow_ns: int | None = None  # when edges were last dropped
         self.outcomes: Final = Counter[Outcome]()
         self.replaced = 0  # values replaced by newer ones before they were written
         self.loop_detector = LoopDetector()
         self._sending: DesiredValue | None = None
         self._has_requested = False
+        self._accepted: Value = None  # the source's last value that was no substitute
+        self._written_ns: int | None = None  # when the last command ended, until an outage follows
         self._sent: DesiredValue | None = None
         self._is_blocked = False  # the obstacle is more than another command in progress
         self._source_code: int | None = None
@@ -110,7 +115,10 @@ class ActiveRoute:
         if self.overflow_ns is not None:
             return f"more than {EDGES_MAX} edges were waiting, and only the newest was written"
         if self.state == "differs" and self.desired is not None:
-            return f"found {self.local!r}, expected {self.desired.value!r}; it stays until the source changes"
+            return (
+                f"found {self.local!r}, expected {self.desired.value!r}; it stays until the source changes. "
+                "If that is normal for this tag, set restore: never"
+            )
         return ""
 
     @property
@@ -147,29 +155,48 @@ class ActiveRoute:
                 self.discard()
             return
         new, old = DesiredValue(target_value, now_ns, self._source_code), self.desired
+        is_accepted, accepted = value is not None and route.accepts(new.code), self._accepted
+        if is_accepted:
+            self._accepted = target_value
+        if report is Report.EVENT and not self._is_command(quality, is_accepted=is_accepted):
+            report = Report.STATE
         # Before its first report, the source may have had the same value, and the command may have been sent.
-        is_order = self._has_requested or (report is Report.EVENT and route.has_true_events)
+        is_first = accepted is None and not self._has_requested and report is not Report.EVENT
         is_retried = was_held and route.kind.is_repeatable and self.outcome in {"rejected", "expired"}
-        is_same_quality = seen is not None and seen[1] == self.seen[1]
+        is_repeated = self._is_written_again(report, seen, quality)
         if route.is_at_rest(target_value):
             self.desired = self._sent = new
-        elif old is None and not route.kind.is_repeatable and not is_order:
+            if self._is_blocked:
+                self._drop_ended()
+        elif is_first and not route.kind.is_repeatable:
+            self.discard()
             self.desired = self._sent = new
             if route.kind is TargetKind.DOUBLE:
                 self.add_doubt(Doubt.STARTED, now_ns)
         elif old is None or old.value != target_value:
-            self._change(new)
-        elif is_retried or self._is_written_again(report, is_same_quality=is_same_quality):
+            is_back = old is not None and not route.accepts(old.code) and accepted == target_value
+            if is_back and route.kind is TargetKind.IMPULSE and not is_repeated:
+                self.desired = new  # the end of a substitute is no edge of the source
+            else:
+                self._change(new)
+        elif is_retried or is_repeated:
             self.request(new)
         else:
             self.desired = new
 
-    def _is_written_again(self, report: Report, *, is_same_quality: bool) -> bool:
-        """Return whether an unchanged value is written. A change of the quality alone is no new command."""
+    def _is_command(self, quality: Quality, *, is_accepted: bool) -> bool:
+        """Return whether an event asks for a write by itself, even if it is not known to be a change."""
         route = self.route
+        is_from_device = route.has_true_events and is_accepted and not quality & (SUBSTITUTED | STALE)
+        return route.takes_equal_events and (route.kind.is_repeatable or is_from_device)
+
+    def _is_written_again(self, report: Report, seen: tuple[Value, Quality] | None, quality: Quality) -> bool:
+        """Return whether an unchanged value is written. A change of the quality alone is no new command."""
         if report is Report.EVENT:
-            return is_same_quality and (route.kind.is_repeatable or route.has_true_events)
-        return report is Report.CYCLE and route.repeats
+            return seen is not None and (
+                seen[1] == of_value(quality) or (seen[1] in self.route.pauses and not of_value(quality))
+            )
+        return report is Report.CYCLE and self.route.repeats
 
     def _change(self, new: DesiredValue) -> None:
         hold_ns = self.loop_detector.record_change(new.since_ns) if self.route.needs_loop_detection else 0
@@ -189,7 +216,7 @@ class ActiveRoute:
     def request(self, new: DesiredValue) -> None:
         """Make `new` the desired value, and queue it."""
         queue, kind = self.queue, self.route.kind
-        self.desired, self.tries, self._has_requested = new, 0, True
+        self.desired, self.tries, self.restarts, self._has_requested = new, 0, 0, True
         if queue and queue[-1].value == new.value and kind is not TargetKind.IMPULSE:
             queue.pop()
             self.replaced += 1
@@ -221,6 +248,16 @@ class ActiveRoute:
         self._keep_newest()
         if self.is_held:
             self.discard()
+        else:
+            self._drop_ended()
+
+    def _drop_ended(self) -> None:
+        """Drop a blocked step or call if its source is at rest again."""
+        if self.queue and self.desired is not None and self.route.is_at_rest(self.desired.value):
+            self.outcomes[Outcome.EXPIRED] += len(self.queue)
+            self.set_outcome(Outcome.EXPIRED.value, f"the last command was not sent: {self.obstacle}")
+            self.queue.clear()
+            self.obstacle, self._is_blocked = "", False
 
     def drop_expired(self, now_ns: int) -> None:
         """Remove the queued values that are older than `within`."""
@@ -237,7 +274,7 @@ class ActiveRoute:
 
     def start_write(self, now_ns: int) -> Value:
         """Remove the next value from the queue and return it. `finish_write` must follow."""
-        self._sending = self.queue.pop(0)
+        self._sending, self._has_requested = self.queue.pop(0), True
         self.loop_detector.sent(now_ns)
         return self._sending.value
 
@@ -248,7 +285,7 @@ class ActiveRoute:
         if result.is_passing or result.outcome is Outcome.EXPIRED:
             self._retry(sent, result, now_ns)
             return
-        self._sent, self.doubt, self.local = sent, Doubt.NONE, None
+        self._sent, self._written_ns, self.doubt, self.local = sent, now_ns, Doubt.NONE, None
         self.obstacle, self._is_blocked = "", False
         if result.cause is RefusalCause.OVERTAKEN:  # a newer command for the tag takes precedence
             self.loop_detector.clear_suspicion()
@@ -293,6 +330,15 @@ class ActiveRoute:
         elif self.failure and not failure:
             _log.info("bridge can write to its target again", extra={"bridge": self.name})
         self.outcome, self.failure = outcome, failure
+
+    def record_outage(self, at_ns: int) -> None:
+        """Record that the target was unreachable. A write may be the cause, as with a restart register."""
+        self.add_doubt(Doubt.RETURNED, at_ns)
+        if self.outcome != Outcome.UNKNOWN.value:
+            self.tries = 0
+        if self._written_ns is not None:
+            self.restarts = self.restarts + 1 if at_ns - self._written_ns < RESTART_WITHIN_NS else 0
+            self._written_ns = None
 
     def add_doubt(self, doubt: Doubt, since_ns: int) -> None:
         """Let the first reading of the target after `since_ns` decide whether it is written again."""

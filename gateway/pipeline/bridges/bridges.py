@@ -20,11 +20,13 @@ from gateway.core.quality import COMM_LOST, Quality
 from gateway.core.service import ServiceHealth
 from gateway.core.tasks import Launch
 from gateway.pipeline.bridges.active_route import EDGES_MAX, ActiveRoute, Report
+from gateway.pipeline.bridges.backlog import Backlog
 from gateway.pipeline.bridges.comparison import Comparison, DeviceHas, Read
 from gateway.pipeline.bridges.lane import Lane
 from gateway.pipeline.bridges.loop_detector import LoopDetector
 from gateway.pipeline.bridges.route import TARGET_STREAM, Bridge, BridgePlan, Route, TargetKind
 from gateway.pipeline.bridges.status import BridgeStatus, bridge_status, bridge_warnings
+from gateway.pipeline.flow.batch_rows import item_at
 from gateway.pipeline.flow.service import FlowService, Subscription
 
 STOP_S: Final = 0.3  # grace period at shutdown for commands in flight
@@ -48,6 +50,7 @@ class Bridges(FlowService[BridgePlan]):
         self._commands = commands
         self._read = read
         self._comparison = Comparison(read=read, device_has=device_has)
+        self._backlog = Backlog()
         self._clock = clock
         self._launch = launch
         self._lanes: dict[str, Lane] = {}
@@ -96,7 +99,9 @@ class Bridges(FlowService[BridgePlan]):
         return ServiceHealth(warnings=bridge_warnings(self.routes_by_bridge()))
 
     def each_second(self) -> None:
-        """Check the target devices for outages."""
+        """Check the target devices for outages, and pass on the last state of each backlog."""
+        for active, value, quality in self._backlog.pop_ended(self._clock.monotonic_ns()):
+            self._accept(active, value, quality, Report.STATE)
         for lane in self._lanes.values():
             lane.each_second()
 
@@ -148,6 +153,7 @@ class Bridges(FlowService[BridgePlan]):
                 active.stop()
                 self._lane_of(active).update(active)
                 self._unreachable.discard(active)
+                self._backlog.discard(active)
         self._lanes = {name: lane for name, lane in self._lanes.items() if lane.routes}
 
     def _active_route(self, route: Route, previous: Mapping[Route, ActiveRoute]) -> ActiveRoute:
@@ -181,6 +187,8 @@ class Bridges(FlowService[BridgePlan]):
 
     def drain_pending(self) -> dict[str, Value]:
         """Treat the queued values as written, and return the last one for each target, by device/tag."""
+        for active, value, quality in self._backlog.pop_ended(None):
+            self._accept(active, value, quality, Report.STATE)
         values: dict[str, Value] = {}
         now_ns = self._clock.monotonic_ns()
         for route, active in self.active_routes.items():  # each quality comes after its value
@@ -221,12 +229,26 @@ class Bridges(FlowService[BridgePlan]):
         if batch.kind is Kind.EVENT:
             report = Report.EVENT if batch.cause is Cause.EVENT and not batch.is_retained else Report.STATE
         columns = batch.columns if batch.columns is not None else range(len(batch.values))
-        for column, value, quality in zip(columns, batch.values, batch.quality_column(), strict=True):
+        qualities = batch.quality_column()
+        for row, column in enumerate(columns):
             for active in by_column.get(column, ()):
-                self._accept(active, value, quality, report)
+                if report is Report.EVENT:
+                    self._accept_event(active, batch, row, qualities[row])
+                else:
+                    self._accept(active, batch.values[row], qualities[row], report)
+
+    def _accept_event(self, active: ActiveRoute, batch: Batch, row: int, quality: Quality) -> None:
+        """Accept an event. One from the past, or one that was sent before, only tells the state."""
+        value, time_ns = batch.values[row], item_at(batch.source_time_ns, row)
+        is_copy = time_ns is not None and time_ns == active.event_ns and not active.route.kind.is_repeatable
+        active.event_ns = time_ns or active.event_ns
+        age_ns = 0 if time_ns is None else batch.received_ns - time_ns
+        if not self._backlog.hold(active, value, quality, age_ns=age_ns, now_ns=self._clock.monotonic_ns()):
+            self._accept(active, value, quality, Report.STATE if is_copy else Report.EVENT)
 
     def _accept(self, active: ActiveRoute, value: Value, quality: Quality, report: Report) -> None:
         seen = active.seen
+        self._backlog.discard(active)
         active.accept(value, quality, report, self._clock.monotonic_ns())
         self._lane_of(active).update(active, repeats_quality=report is Report.CYCLE and seen == active.seen)
 

@@ -50,6 +50,8 @@ class Comparison:
         if has_value:
             if active.failure or active.outcome == "differs" or Doubt.STARTED in active.doubt:
                 active.set_outcome(Outcome.VERIFIED.value)
+            if Doubt.RETURNED in active.doubt:
+                active.restarts = 0
             active.doubt, active.local, active.tries = Doubt.NONE, None, 0
             return True
         if active.local is not None and self._device_has(target.device, target.tag, active.local):
@@ -63,14 +65,20 @@ def _waits_for_value(active: ActiveRoute) -> bool:
     return value_route is not None and bool(value_route.doubt) and not value_route.failure
 
 
+def _may_cause_outages(active: ActiveRoute) -> bool:
+    """Return whether the device went offline after each recent write. A quality is never a command."""
+    return active.restarts >= TRIES_MAX and active.value_route is None
+
+
 def _apply_no_reading(active: ActiveRoute, desired: DesiredValue, waited_ns: int, now_ns: int) -> bool:
     if Doubt.RETURNED in active.doubt and waited_ns >= RETURN_WAIT_NS:
         if active.route.is_restored_on_return and active.local is None and active.tries < TRIES_MAX:
             active.set_outcome("differs", "it was offline, and may have lost the value")
-            return _write_again(active, desired)
+            if not _may_cause_outages(active):
+                return _write_again(active, desired)
         active.doubt &= ~Doubt.RETURNED
     if active.doubt and waited_ns >= UNCONFIRMED_NS_MAX:
-        if Doubt.STARTED in active.doubt:
+        if Doubt.STARTED in active.doubt and active.route.restore is not Restore.NEVER:
             active.set_outcome("idle", "its state is unknown, so it is not switched until the source changes")
         active.doubt = Doubt.NONE
     return not active.doubt and now_ns - desired.since_ns > UNCONFIRMED_NS_MAX
@@ -78,11 +86,16 @@ def _apply_no_reading(active: ActiveRoute, desired: DesiredValue, waited_ns: int
 
 def _apply_difference(active: ActiveRoute, desired: DesiredValue, actual: Value, now_ns: int) -> bool:
     route, doubt = active.route, active.doubt
-    if Doubt.STARTED in doubt:
-        return _write_again(active, desired)
+    if Doubt.STARTED in doubt:  # a protection relay or an operator may have switched it since the command
+        if route.restore in {Restore.ON_RETURN, Restore.ALWAYS} or not route.accepts(desired.code):
+            return _write_again(active, desired)
+        if route.restore is not Restore.NEVER:
+            found = f"found {actual!r} at startup, expected {desired.value!r}"
+            active.set_outcome("differs", f"{found}; only restore: on-return switches it without a change")
     if Doubt.RETURNED in doubt and not active.failure and route.restore is not Restore.NEVER:
         active.set_outcome("differs", f"found {actual!r} after an outage, expected {desired.value!r}")
-    if route.kind.is_repeatable and active.tries < TRIES_MAX:
+    is_repeatable = route.kind.is_repeatable and not route.is_call
+    if is_repeatable and active.tries < TRIES_MAX and not _may_cause_outages(active):
         if Doubt.UNANSWERED in doubt or (Doubt.RETURNED in doubt and route.is_restored_on_return):
             return _write_again(active, desired)
         if route.restore is Restore.ALWAYS and not active.failure:

@@ -7,10 +7,9 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.core.clock import Clock
-from gateway.core.command import Outcome
 from gateway.core.ports import AutomaticCommands
 from gateway.core.tasks import Launch
-from gateway.pipeline.bridges.active_route import ActiveRoute, DesiredValue, Doubt
+from gateway.pipeline.bridges.active_route import ActiveRoute, DesiredValue
 from gateway.pipeline.bridges.comparison import Comparison
 
 CHECK_INTERVAL_S: Final = 1.0  # check interval for an offline device
@@ -83,9 +82,7 @@ class Lane:
 
     def record_outage(self, active: ActiveRoute, at_ns: int) -> None:
         """Record that a target was unreachable at the monotonic time `at_ns`."""
-        active.add_doubt(Doubt.RETURNED, at_ns)
-        if active.outcome != Outcome.UNKNOWN.value:  # otherwise the write itself may cause the outages
-            active.tries = 0
+        active.record_outage(at_ns)
         self._uncompared[active] = None
 
     def each_second(self) -> None:

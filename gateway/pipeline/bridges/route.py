@@ -59,6 +59,11 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     has_feedback: bool = False  # the source may react to what is written
     repeats: bool = False  # unchanged values are written too, for `heartbeat` or `on: scan`
     has_true_events: bool = True  # false if the source also sends its state as an event when it connects
+    sends_backlog_first: bool = False  # as in `Tag`
+    takes_equal_events: bool = True  # an event that repeats the previous value is written
+    pauses: frozenset[Quality] = frozenset()  # such an event is also written if it ends one of these
+    is_trigger: bool = False  # as in `PointTraits`
+    is_call: bool = False  # the target is a method or a job, whose reading does not show whether it ran
     restore: Restore = Restore.SET_POINTS
 
     @property
@@ -88,7 +93,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
         if self.problem:
             return None, BAD_CODE
         code = (of_value(quality) & LEVEL_MASK) >> 16  # a bridge carries no timestamps, so no time quality
-        if value is None or code >= BAD_CODE or (code != GOOD_CODE and not self.takes_uncertain):
+        if value is None or not self.accepts(code):
             return self.substitute, code
         if self.conversion is not None:
             # A double point without a state gets no substitute, which would switch during each movement.
@@ -98,9 +103,13 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
                 return None, BAD_CODE
         return float(value) if self.target.type is ValueType.FLOAT and isinstance(value, int) else value, code
 
+    def accepts(self, code: int) -> bool:
+        """Return whether a value with this quality code is written, rather than the substitute."""
+        return code == GOOD_CODE or (code < BAD_CODE and self.takes_uncertain)
+
     def is_at_rest(self, value: Value) -> bool:
-        """Return whether `value` is the 0 between two step commands, which is not written."""
-        return self.command_kind is PointKind.STEP and value == 0
+        """Return whether `value` is the 0 or false between two steps or triggers, which is not written."""
+        return (self.is_trigger or self.command_kind is PointKind.STEP) and value == 0
 
     def quality_value(self, code: int) -> Value:
         """Return the value that shows a quality in this route's target. A bool is true for good."""

@@ -232,7 +232,9 @@ class VirtualTags:
         if steps is None:
             return
         steps.monotonic_ns, steps.is_stale = batch.monotonic_ns, False
-        context = UpdateContext(batch.received_ns, batch.monotonic_ns, batch.cause, batch.kind)
+        context = UpdateContext(
+            batch.received_ns, batch.monotonic_ns, batch.cause, batch.kind, batch.is_retained
+        )
         if batch.source_time_ns is not None:
             self._has_times = True
         if batch.columns is None:
@@ -516,6 +518,7 @@ class VirtualTags:
             cause=context.cause,
             source_time_ns=times if times is not None and any(times) else None,
             time_quality=doubts,
+            is_retained=context.is_retained,
         )
 
 

@@ -27,6 +27,7 @@ class UpdateContext(msgspec.Struct):
     monotonic_ns: int
     cause: Cause = Cause.CYCLIC
     kind: Kind = Kind.SCAN
+    is_retained: bool = False  # as in `Batch`
 
     @property
     def is_change_driven(self) -> bool:

@@ -7,11 +7,12 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from gateway.config.bridge_types import is_operated, kind_problem, state_conversion
+from gateway.config.bridge_types import is_impulse, is_operated, kind_problem, state_conversion
 from gateway.config.bridges import DeviceBridge
 from gateway.config.calculated import CalculatedTag
 from gateway.config.site import BridgedPoint, BridgeRule, DeviceSpec, ExposedPoint, Site
 from gateway.config.tag import Tag
+from gateway.core import quality as q
 from gateway.core.driver import CompiledLink
 from gateway.core.errors import Problem
 from gateway.core.layout_index import LayoutIndex
@@ -112,8 +113,23 @@ def route_of(site: Site, links: Mapping[str, CompiledLink], rule: BridgeRule, po
         repeats=repeats and kind.is_repeatable,
         # see `CurrentValueLink`
         has_true_events=link is not None and not getattr(link, "reports_current_values", False),
+        sends_backlog_first=_tag(site, origin).sends_backlog_first,
+        takes_equal_events=model.events != "changes",
+        pauses=_pauses(model, source),
+        is_trigger=traits[1].is_trigger and not target.is_calculated,
+        is_call=is_call,
         restore=Restore.NEVER if is_call else Restore(model.restore),
     )
+
+
+def _pauses(model: DeviceBridge, source: Tag) -> frozenset[q.Quality]:
+    """Return the qualities that a source such as a button has between two equal commands."""
+    if not source.is_message_field:
+        return frozenset()
+    silent = frozenset({q.BAD | q.STALE})
+    if model.events != "every":  # a device may announce its state whenever it connects
+        return silent
+    return silent | {q.BAD | q.COMM_LOST, q.BAD | q.NOT_YET_READ, q.UNCERTAIN | q.STALE}
 
 
 def _tag(site: Site, name: str) -> Tag:
@@ -125,8 +141,7 @@ def _target_kind(tag: Tag) -> TargetKind:
     """Return the effect of a write on the device, which the tag's expressions do not change."""
     traits = tag.device_traits()
     if is_operated(traits):
-        is_impulse = traits.can_pulse or traits.command_kind is PointKind.STEP
-        return TargetKind.IMPULSE if is_impulse else TargetKind.DOUBLE
+        return TargetKind.IMPULSE if is_impulse(traits) else TargetKind.DOUBLE
     is_switch = PointKind.SWITCH in {traits.command_kind, tag.traits().command_kind}
     return TargetKind.SWITCH if is_switch else TargetKind.SET_POINT
 

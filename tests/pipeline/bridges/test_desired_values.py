@@ -27,7 +27,11 @@ LOST = q.BAD | q.COMM_LOST
 SITE = """
 version: 1
 gateway: {name: g}
-links: {station: {driver: iec104, host: 127.0.0.1}}
+links:
+  station: {driver: iec104, host: 127.0.0.1}
+  outstation: {driver: dnp3, host: 127.0.0.1}
+  broker: {driver: mqtt, url: "mqtt://127.0.0.1"}
+  server: {driver: opcua, url: "opc.tcp://127.0.0.1", security: none}
 templates:
   t:
     defaults: {write: {}}
@@ -41,12 +45,20 @@ templates:
 devices:
   a: {link: station, common_address: 1, use: t}
   b: {link: station, common_address: 2, use: t}
+  o: {link: outstation, remote: 10, tags: {input: {at: "bi:0"}}}
+  m: {link: broker, topic: m, tags: {field: {type: bool}}}
+  u:
+    link: server
+    tags:
+      dose: {at: /P/Dose, type: int, call: [value], write: {}}
+      start: {at: /P/Start, type: bool, call: [], write: {}}
 bridge:
 """
 
 
 def compiled_bridge(folder, source, target, keys=""):
-    (folder / "gateway.yaml").write_text(f"{SITE}  - {{from: a/{source}, to: b/{target}, {keys}}}")
+    source, target = source if "/" in source else f"a/{source}", target if "/" in target else f"b/{target}"
+    (folder / "gateway.yaml").write_text(f"{SITE}  - {{from: {source}, to: {target}, {keys}}}")
     return compile_site(load(folder, kinds()))
 
 
@@ -90,13 +102,13 @@ class Plant:
             self.put(f"{device}/{tag}", value)
         return CommandResult(id="", outcome=self.outcome)
 
-    def put(self, name, *values, cause=Cause.EVENT):
+    def put(self, name, *values, cause=Cause.EVENT, **more):
         """Report values of a tag. None is a lost connection."""
         layout, column = self.index.find_point(name)
         for value in values:
             times = {"received_ns": self.clock.wall_ns(), "monotonic_ns": self.clock.monotonic_ns()}
             fields = {"kind": Kind.EVENT, "cause": cause, "quality": LOST if value is None else q.GOOD}
-            self.hub.put(Batch(layout=layout, columns=(column,), values=(value,), **fields, **times))
+            self.hub.put(Batch(layout=layout, columns=(column,), values=(value,), **fields | more, **times))
 
     async def wait(self, seconds=4):
         """Let time pass, and return what was written since the last call."""
@@ -108,8 +120,8 @@ class Plant:
         written, self.written = self.written, []
         return written
 
-    async def after(self, name, *values, cause=Cause.EVENT):
-        self.put(name, *values, cause=cause)
+    async def after(self, name, *values, **fields):
+        self.put(name, *values, **fields)
         return await self.wait()
 
     async def outage(self, **values):
@@ -276,14 +288,128 @@ def test_an_operation_is_never_repeated(bridged, source, target, value):
 
 
 @pytest.mark.parametrize(
-    ("target", "position", "written"), [("step", 7, []), ("double", 2, []), ("double", 1, [2])]
+    ("target", "keys", "position", "written", "warns"),
+    [
+        ("step", "", 7, [], False),
+        ("double", "", 2, [], False),
+        ("double", "", 1, [], True),
+        ("double", "restore: never", 1, [], False),
+        ("double", "restore: on-return", 1, [2], False),
+    ],
 )
-def test_a_start_repeats_no_operation(bridged, target, position, written):
-    @bridged("number", target)
+def test_a_start_repeats_no_operation(bridged, target, keys, position, written, warns):
+    @bridged("number", target, keys)
     async def _(plant):
         plant.put(f"b/{target}", position)
         await plant.wait()
         assert await plant.after("a/number", 2, cause=Cause.INTERROGATION) == written
+        assert bool(plant.warnings) is warns
+        assert await plant.after("a/number", 1, cause=Cause.INTERROGATION) == [1]
+
+
+@pytest.mark.parametrize("fields", [{"is_retained": True}, {"quality": q.UNCERTAIN | q.SUBSTITUTED}])
+def test_a_stored_value_is_no_command_after_an_expression(bridged, fields):
+    @bridged("m/field", "pulse", "expr: not value, accept: uncertain")
+    async def _(plant):
+        assert await plant.after("m/field", False, **fields) == []
+        assert await plant.after("m/field", True, False) == [False, True]
+
+
+@pytest.mark.parametrize(("source", "age_s"), [("a/switch", 60), ("o/input", None)])
+@pytest.mark.parametrize(("target", "written"), [("switch", [True]), ("pulse", [])])
+def test_buffered_events_are_not_replayed(bridged, source, age_s, target, written):
+    @bridged(source, target)
+    async def _(plant):
+        def old():
+            return age_s and plant.clock.wall_ns() - age_s * 10**9
+
+        assert await plant.after(source, True, False, True, source_time_ns=old()) == written
+        plant.put(source, None)
+        assert await plant.after(source, False, True, source_time_ns=old()) == []
+        assert await plant.after(source, False, True, source_time_ns=old()) == [False, True], "a slow clock"
+
+
+def test_an_event_that_arrives_twice_is_one_pulse(bridged):
+    @bridged("switch", "pulse")
+    async def _(plant):
+        for _ in range(2):
+            assert await plant.after("a/switch", True, True, source_time_ns=plant.clock.wall_ns()) == [True]
+
+
+def test_the_end_of_a_substitute_is_no_edge(bridged):
+    @bridged("number", "step", "bad: {value: 0}")
+    async def _(plant):
+        assert await plant.after("a/number", None, 2, cause=Cause.INTERROGATION) == []
+        assert await plant.after("a/number", 0, 2, None, 2) == [2]
+        assert await plant.after("a/number", None, 1) == [1]
+
+
+def test_a_double_command_gets_its_substitute_at_the_start(bridged):
+    @bridged("double", "double", "bad: {value: 1}")
+    async def _(plant):
+        plant.put("b/double", 2)
+        assert await plant.after("a/double", None) == [1]
+        assert await plant.after("a/double", 2, cause=Cause.INTERROGATION) == [2]
+
+
+@pytest.mark.parametrize("seconds", [0, 3])
+def test_a_step_that_has_ended_is_not_sent_after_an_outage(bridged, seconds):
+    @bridged("number", "step")
+    async def _(plant):
+        plant.offline = "no response"
+        plant.put("a/number", 2)
+        await plant.wait(seconds)
+        plant.put("a/number", 0)
+        assert await plant.outage(step=5) == []
+        assert "not sent" in plant.warnings
+        assert await plant.after("a/number", 2) == [2]
+        assert not plant.warnings
+
+
+@pytest.mark.parametrize(
+    ("keys", "counts"), [("", [2, 1, 0]), ("events: every", [2, 1, 1]), ("events: changes", [0, 0, 0])]
+)
+def test_equal_messages_are_commands_or_states(bridged, tmp_path, keys, counts):
+    @bridged("m/field", "pulse", keys)
+    async def _(plant):
+        written = [await plant.after("m/field", True, True)]
+        for quality in q.BAD | q.STALE, LOST:
+            plant.put("m/field", None, quality=quality)
+            written.append(await plant.after("m/field", True))
+        assert list(map(len, written)) == counts
+        assert await plant.after("m/field", False, True) == [False, True]
+
+    assert ("events: changes" in " ".join(check(tmp_path, kinds()).warnings)) is not bool(keys)
+
+
+def test_a_write_that_restarts_its_device_is_not_restored_for_ever(bridged):
+    @bridged("number", "number")
+    async def _(plant):
+        await plant.after("a/number", 30)
+        for _ in range(TRIES_MAX + 1):
+            await plant.wait(20)
+            assert await plant.outage(number=0) == [30], "the write was not the cause"
+        written = await plant.after("a/number", 99)
+        for _ in range(TRIES_MAX + 2):
+            written += await plant.outage(number=0)
+        assert written == [99] * TRIES_MAX
+        assert plant.warnings
+
+
+def test_a_method_without_arguments_is_called_on_rising_edges(bridged):
+    @bridged("switch", "u/start")
+    async def _(plant):
+        plant.put("a/switch", True, cause=Cause.INTERROGATION)
+        assert (await plant.wait(70), plant.warnings) == ([], "")
+        assert await plant.after("a/switch", False, True, False, True) == [True, True]
+
+
+def test_a_call_without_a_response_is_not_repeated(bridged):
+    @bridged("number", "u/dose")
+    async def _(plant):
+        plant.outcome, plant.is_shown = Outcome.UNKNOWN, False
+        assert await plant.after("a/number", 7) == [7]
+        assert await plant.after("u/dose", 6) == []
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,54 @@
+"""Reduces the events that a source buffered during an outage to their last state."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from gateway.core.point import Value
+from gateway.core.quality import COMM_LOST, NOT_YET_READ, Quality
+from gateway.pipeline.bridges.active_route import ActiveRoute
+from gateway.pipeline.bridges.route import TargetKind
+
+_AGE_NS_MIN: Final = 5_000_000_000  # a younger event is current
+_PAUSE_NS: Final = 1_000_000_000  # a pause this long ends a backlog
+_HOLD_NS_MAX: Final = 10_000_000_000  # ends the backlog of a source that never pauses
+_UNREACHABLE: Final = COMM_LOST | NOT_YET_READ
+
+
+class _Held(NamedTuple):
+    value: Value
+    quality: Quality
+    first_ns: int
+    last_ns: int
+
+
+class Backlog:
+    """Holds the newest past event of each route whose source has just connected. Times are monotonic."""
+
+    def __init__(self) -> None:
+        self._held: Final[dict[ActiveRoute, _Held]] = {}
+
+    def hold(self, active: ActiveRoute, value: Value, quality: Quality, *, age_ns: int, now_ns: int) -> bool:
+        """Keep an event and return True if it is from before the connection. `age_ns` is 0 if unknown."""
+        route, seen = active.route, active.seen
+        is_returning = (seen is None or seen[1] & _UNREACHABLE) and not quality & _UNREACHABLE
+        if not is_returning or route.kind is TargetKind.SET_POINT or not route.has_true_events:
+            return False
+        if age_ns < _AGE_NS_MIN and not route.sends_backlog_first:
+            return False
+        earlier = self._held.get(active)
+        active.replaced += earlier is not None
+        self._held[active] = _Held(value, quality, now_ns if earlier is None else earlier.first_ns, now_ns)
+        return True
+
+    def discard(self, active: ActiveRoute) -> None:
+        """Forget the route's past event, because it has a newer report or was removed."""
+        self._held.pop(active, None)
+
+    def pop_ended(self, now_ns: int | None) -> Iterator[tuple[ActiveRoute, Value, Quality]]:
+        """Remove and yield the last state of each backlog that has ended. None ends them all."""
+        for active, held in list(self._held.items()):
+            if now_ns is None or now_ns - held.last_ns >= _PAUSE_NS or now_ns - held.first_ns >= _HOLD_NS_MAX:
+                del self._held[active]
+                yield active, held.value, held.quality
