@@ -171,7 +171,8 @@ class CanDriver(DeviceCommands[Writable, None]):
             points_read=sum(readings.values_taken for readings in devices),
             paused_scans=sum(readings.paused for readings in devices),
         )
-        warning = bus.warning
+        paused = (sender.warning for sender in self.senders().values() if sender.warning)
+        warning = bus.warning or next(paused, "")
         if not warning and self._router.skipped:
             warning = f"the gateway fell behind and skipped {self._router.skipped} frames"
         return msgspec.structs.replace(

@@ -150,6 +150,8 @@ class SignalsProtocol:
 
     def lost(self) -> None:
         """Reset the readers and stop monitoring after the bus was lost."""
+        for sender in self._senders.values():
+            sender.drop_replaced_values()
         self._missing.lost()
         for readers in self._readers.values():
             for reader in readers:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Final, Protocol, runtime_checkable
 
 import msgspec
@@ -83,6 +83,7 @@ class MessageSender:
         self.message: Final = message
         self.lock: Final = asyncio.Lock()  # each frame must include the previous command's value
         self.next_ns = 0 if is_unsolicited else NEVER_NS  # monotonic time of the next repetition
+        self.warning = ""  # why a periodic frame is not being sent
         self._starts = starts
         self._period_ns: Final = period_ns
         self._is_unsolicited: Final = is_unsolicited
@@ -104,6 +105,23 @@ class MessageSender:
         """Add the tags that one device has in this message."""
         self._readers.append(reader)
         self._writables.update({writable.signal.name: writable for writable in writables})
+
+    def drop_replaced_values(self) -> None:
+        """Drop the written values that another sender has replaced. Call it before the readers are reset.
+
+        Without that sender's frames, they would count as the newest values again.
+        """
+        received = self._received_frames()
+        for point in [point for point in self._set_points.values() if not point.every_ns]:
+            signal = point.signal
+            frame = next((frame for frame in received if is_present(self.message, signal, frame[1])), None)
+            if frame is None or frame[2] <= point.wall_ns:
+                continue
+            if raw_bits(signal, frame[1]) != point.raw or self._is_overdue(signal):
+                self._end(signal, frame[2])
+
+    def _is_overdue(self, signal: Signal) -> bool:
+        return all(reader.is_overdue(signal) for reader in self._readers)
 
     def inherit(self, previous: MessageSender) -> None:
         """Continue with the values of the sender that a reload replaced. Signals match by their bits.
@@ -135,8 +153,8 @@ class MessageSender:
         writable = self._writables.get(signal.name)
         inherited = msgspec.structs.replace(point, signal=signal, raw=raw, every_ns=0)
         inherited.is_shown = writable is not None and writable.is_shown
-        if point.every_ns and writable is not None and writable.repetition is not None:
-            inherited.every_ns = writable.repetition.every_ns
+        if writable is not None and writable.repetition is not None:
+            inherited.every_ns = writable.repetition.every_ns if point.every_ns else 0
             inherited.until_ns = min(point.until_ns, point.sent_ns + writable.repetition.for_ns)
         self._store(inherited)
 
@@ -293,6 +311,7 @@ class MessageSender:
 
     def _compose_repeated(self, wall_ns: int) -> list[bytes]:
         frames: list[bytes] = []
+        self.warning = ""
         for name, point in [*self._set_points.items()]:
             if point.every_ns and not any(is_present(self.message, point.signal, data) for data in frames):
                 try:
@@ -304,8 +323,10 @@ class MessageSender:
                         self._end(point.signal, wall_ns)
         for name in sorted(self._running) or ([""] if self._is_unsolicited else []):
             if not any(is_present(self.message, self.message.by_name[name], data) for data in frames):
-                with suppress(ValueError):  # a value is unknown; its tag is stale until the next command
+                try:
                     frames.append(self._data({}, page_of=name))
+                except ValueError as error:
+                    self.warning = f"{self.message} is not being sent: {error}"
         return frames
 
     def _received_frames(self) -> list[Frame]:
@@ -331,9 +352,7 @@ class MessageSender:
             point = None if signal.name in omitted else self._set_points.get(signal.name)
             if point is not None and (point.every_ns or point.wall_ns >= seen_ns):
                 current[signal.name] = point.raw
-            elif self._expired.get(signal.name, -2) >= seen_ns or (
-                seen_ns >= 0 and all(reader.is_overdue(signal) for reader in self._readers)
-            ):
+            elif self._expired.get(signal.name, -2) >= seen_ns or (seen_ns >= 0 and self._is_overdue(signal)):
                 lapsed.add(signal.name)
         protection_signals = () if self._protection is None else self._protection.signals
         frames = [data for _, data, _ in received]
@@ -347,12 +366,17 @@ class MessageSender:
             starts=self._starts,
             page_of=page_of,
         )
-        for other in (lapsed & self._unconfirmed_signals) - raws.keys():
-            if not message.is_j1939 and is_present(message, message.by_name[other], data):
-                raise ValueError(
-                    f"found {other} in {message}, whose last command has an unknown outcome or no longer "
-                    "fits the configuration, expected a new command for it first"
-                )
+        unknown = {
+            name
+            for name in lapsed & self._unconfirmed_signals
+            if is_present(message, message.by_name[name], data)
+        }
+        if not message.is_j1939 and unknown - raws.keys():
+            fix = "a new command for it first" if len(unknown) == 1 else "a restart, which resets the message"
+            raise ValueError(
+                f"found {' and '.join(sorted(unknown))} in {message}, whose last command has an unknown "
+                f"outcome or no longer fits the configuration, expected {fix}"
+            )
         return data
 
 

@@ -150,3 +150,46 @@ def test_a_value_that_no_longer_fits_must_be_written_again(box, pump):
     assert "a new command for it first" in rig.write("light", 2).reason
     rig.write("pump", 3)
     assert sent(rig) == ["13"]
+
+
+@pytest.mark.parametrize("is_reload", [False, True])
+def test_a_value_that_another_sender_replaced_never_returns(box, is_reload):
+    rig = box(f"{LIGHT}, {PUMP}", RELAYS)
+    rig.write("pump", 1)
+    rig.pass_ms(10)
+    rig.receive(0x201, "00aa")
+    rig.protocol.lost()
+    if is_reload:
+        rig = box(f"{LIGHT}, {PUMP}", RELAYS, after=rig)
+        rig.pass_ms(10)
+    assert rig.reading("pump") != (1, "good")
+    rig.write("light", 2)
+    assert sent(rig)[-1] == "20aa"
+
+
+def test_a_value_that_another_sender_repeated_survives_a_reload(box):
+    rig = box(f"{LIGHT}, {PUMP}", RELAYS)
+    rig.write("pump", 1)
+    rig.pass_ms(10)
+    rig.receive(0x201, "31aa")
+    rig.protocol.lost()
+    rig = box(f"{LIGHT}, {PUMP}", RELAYS, after=rig)
+    rig.write("light", 2)
+    assert sent(rig) == ["21aa"]
+
+
+def test_a_new_for_applies_to_a_value_from_before_the_reload(box):
+    rig = box(f"{LIGHT}, {PUMP}", RELAYS)
+    rig.write("pump", 1)
+    rig = box(f"{LIGHT}, {PUMP.replace('{}', '{for: 250ms}')}", PERIODIC, after=rig)
+    rig.write("light", 2)
+    rig.pass_ms(1000)
+    assert (sent(rig)[0], sent(rig)[-1]) == ("21", "20")
+
+
+def test_two_values_that_no_longer_fit_name_the_way_out(box):
+    rig = box(f"{LIGHT}, {PUMP}", PERIODIC)
+    rig.write("pump", 9)
+    rig.write("light", 9)
+    rig = box(f"{LIGHT}, {PUMP}".replace("{}", "{max: 3}"), PERIODIC, after=rig)
+    assert "a restart" in rig.write("light", 2).reason

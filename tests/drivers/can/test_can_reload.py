@@ -110,3 +110,24 @@ def test_devices_that_share_a_frame_keep_their_values_when_the_link_is_renamed(t
     with can.Bus(interface="virtual", channel="relays") as peer:
         asyncio.run(main())
         assert [frame.data.hex() for frame in iter(partial(peer.recv, 0), None)] == ["01", "21"]
+
+
+def test_the_status_warns_while_a_periodic_message_is_paused(tmp_path: Path) -> None:
+    config, periodic = tmp_path / "gateway.yaml", RELAYS.replace('"00"', '"00", every: 50ms')
+    config.write_text(periodic)
+
+    async def main() -> None:
+        gateway = runtime.Gateway(config, state=tmp_path / "state", clock=SystemClock())
+        task = asyncio.get_running_loop().create_task(gateway.run(load(config, kinds())))
+        await until(lambda: gateway.is_started and not gateway.links.offline_reason("pump"))
+        await gateway._core.commands.command("pump", "run", 9.0, issuer="test")
+        config.write_text(periodic.replace("{}", "{max: 3}"))
+        await gateway._reloader.reload()
+        driver = gateway.links.driver_of("pump")
+        await until(lambda: "0x201 is not being sent" in driver.report(0).warning)
+        await gateway._core.commands.command("pump", "run", 2.0, issuer="test")
+        await until(lambda: not driver.report(0).warning)
+        gateway._stop.set()
+        await task
+
+    asyncio.run(main())
