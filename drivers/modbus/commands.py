@@ -71,6 +71,11 @@ class Commands:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.VALUE)
         return await steps.execute(command, self.writer, self.pulses.begin, on_sent)
 
+    def busy_reason(self, device: str, tag: str) -> str:
+        """Return the pulse that occupies the tag's outputs, or ""; see `BusyTarget`."""
+        target = self._targets.get(device, tag)
+        return "" if target is None else self.pulses.busy_reason(target.outputs)
+
     def value_objection(self, command: Command) -> str:
         """Return the reason why the value does not fit its register, or "" if it fits."""
         target = self._targets.get(command.device, command.tag)

@@ -134,6 +134,7 @@ class ModbusDriver:
         self.is_pulsing: Final = commands.pulses.is_pulsing
         self.end_pulses: Final = commands.pulses.end_all
         self.execute: Final = commands.execute
+        self.busy_reason: Final = commands.busy_reason
         self.value_objection: Final = commands.value_objection
         self.written_value: Final = commands.written_value
         self._parallelism: Final = (

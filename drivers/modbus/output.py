@@ -92,6 +92,11 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
         bits = f" mask {self.mask:#06x}" if self.mask else ""
         return f"unit {self.unit} {Address(self.table, self.start)}{bits}"
 
+    @property
+    def is_read_first(self) -> bool:
+        """Whether a write is a read-modify-write."""
+        return bool(self.mask) and self.bit_write is BitWrite.READ_MODIFY_WRITE
+
     def state(self, *, is_on: bool) -> bytes:
         """Return the data that turns a coil or a bit on or off."""
         return (self.mask * is_on).to_bytes(2, "big") if self.mask else bytes((is_on,))
@@ -123,11 +128,25 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
 class _Register:
     """The recent writes to a register, which the device may not have applied yet."""
 
-    __slots__ = ("_writes", "lock")
+    __slots__ = ("_pulses", "_writes", "lock")
 
     def __init__(self) -> None:
         self.lock: Final = asyncio.Lock()  # keeps other writes out of a read-modify-write
         self._writes: list[tuple[int, int, int]] = []  # mask, word and expiry time; the masks are disjoint
+        self._pulses: dict[int, tuple[int, asyncio.Event]] = {}  # by mask: the end's time, and its event
+
+    def begin_pulse(self, mask: int, end_ns: int) -> None:
+        """Record when the end of a pulse must be written."""
+        self._pulses[mask] = end_ns, asyncio.Event()
+
+    def end_pulse(self, mask: int) -> None:
+        """Release the writes that wait for the end of a pulse, if there is one."""
+        if mask in self._pulses:
+            self._pulses.pop(mask)[1].set()
+
+    def pulse_ending_before(self, time_ns: int) -> asyncio.Event | None:
+        """Return the event of a pulse whose end is due before `time_ns`, or None."""
+        return next((ended for end_ns, ended in self._pulses.values() if end_ns < time_ns), None)
 
     def record(self, *, mask: int, word: int, until_ns: int) -> None:
         """Record that the bits in `mask` were written."""
@@ -152,23 +171,54 @@ class OutputWriter:
         self.recent_writes: Final[defaultdict[tuple[int, int], _Register]] = defaultdict(_Register)
 
     async def write(
-        self, output: Output, data: bytes, deadline_ns: int, command: Command | None = None
+        self,
+        output: Output,
+        data: bytes,
+        deadline_ns: int,
+        command: Command | None = None,
+        *,
+        pulse_ns: int = 0,
     ) -> Failure | None:
         """Write `data` once, unless `deadline_ns` passes first. Return None if the device confirmed it.
 
-        A write for a `command` is not sent if its tag was inhibited while it waited.
+        A write for a `command` is not sent if its tag was inhibited while it waited. A write without one
+        ends a pulse, and a write with `pulse_ns` begins one.
         """
-        modifies = output.mask and output.bit_write is BitWrite.READ_MODIFY_WRITE
-        if not modifies and (output.unit not in self._tracked_units or output.table is Table.COILS):
+        if not output.is_read_first and (
+            output.unit not in self._tracked_units or output.table is Table.COILS
+        ):
             return await self._send(output, data, deadline_ns, command)
+        while True:
+            result = await self._write_registers(output, data, deadline_ns, command, pulse_ns)
+            if not isinstance(result, asyncio.Event):
+                return result
+            try:
+                async with asyncio.timeout((deadline_ns - self.clock.monotonic_ns()) / 1e9):
+                    await result.wait()
+            except TimeoutError:
+                reason = "expired while waiting for the end of a pulse in the same register"
+                return Failure(Outcome.EXPIRED, reason, RefusalCause.BUSY)
+
+    async def _write_registers(
+        self, output: Output, data: bytes, deadline_ns: int, command: Command | None, pulse_ns: int
+    ) -> Failure | asyncio.Event | None:
+        """Write registers and record that, or return the event of a pulse that must end first.
+
+        Otherwise that pulse would last until the device shows this write, or until `within` ends.
+        """
         registers = [self.recent_writes[output.unit, output.start + index] for index in range(output.count)]
         async with AsyncExitStack() as locks:
             for register in registers:
                 await locks.enter_async_context(register.lock)
-            if modifies:
+            if output.is_read_first:
+                if command is None:
+                    registers[0].end_pulse(output.mask)
                 current = await self._read_word(output, registers[0], deadline_ns)
                 if isinstance(current, Failure):
                     return current
+                settled_ns = self.clock.monotonic_ns() + output.within_ns
+                if command is not None and (ended := registers[0].pulse_ending_before(settled_ns)):
+                    return ended
                 data = (current & ~output.mask | int.from_bytes(data, "big")).to_bytes(2, "big")
             failure = await self._send(output, data, deadline_ns, command)
             if failure is None or failure.outcome is Outcome.UNKNOWN:
@@ -176,6 +226,8 @@ class OutputWriter:
                 for index, register in enumerate(registers):
                     word = int.from_bytes(data[2 * index : 2 * index + 2], "big")
                     register.record(mask=output.mask or _ALL_BITS, word=word, until_ns=until_ns)
+                if pulse_ns and output.is_read_first:
+                    registers[0].begin_pulse(output.mask, self.clock.monotonic_ns() + pulse_ns)
             return failure
 
     async def _read_word(self, output: Output, register: _Register, deadline_ns: int) -> int | Failure:

@@ -128,7 +128,7 @@ class Pulses:
             begun.set_result(Failure(Outcome.REJECTED, reason, RefusalCause.STORAGE))
             return
         failure = await self._writer.write(
-            output, output.state(is_on=True), command.deadline_monotonic_ns, command
+            output, output.state(is_on=True), command.deadline_monotonic_ns, command, pulse_ns=duration_ns
         )
         begun.set_result(failure)
         if failure is None and await _is_set_within(self._closing, duration_ns / 1e9):

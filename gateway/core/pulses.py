@@ -56,3 +56,12 @@ class PulsingDriver(Protocol):
     async def end_pulses(self) -> None:
         """End all pulses now and begin no more, because the link will stop. The caller limits the wait."""
         ...
+
+
+@runtime_checkable
+class BusyTarget(Protocol):
+    """A driver whose outputs can stay busy after a command has finished."""
+
+    def busy_reason(self, device: str, tag: str) -> str:
+        """Return why a command for the tag would be rejected as busy now, or an empty string."""
+        ...

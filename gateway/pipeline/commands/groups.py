@@ -7,11 +7,13 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.abilities import implements
 from gateway.core.clock import Clock
 from gateway.core.command import (
     Arrival,
     Command,
     CommandResult,
+    Operation,
     Outcome,
     PartResult,
     Policy,
@@ -19,6 +21,7 @@ from gateway.core.command import (
 )
 from gateway.core.errors import StorageError
 from gateway.core.ports import CommandTarget
+from gateway.core.pulses import BusyTarget
 from gateway.core.role import Role
 from gateway.pipeline.commands.admission import DEADLINE_NS, Admission
 from gateway.pipeline.commands.audit import (
@@ -123,12 +126,30 @@ class Groups:
     ) -> dict[int, CommandResult]:
         """Return the results of the values that must be rejected, by index."""
         results = {}
+        pulsed: set[str] = set()
         for index, part in enumerate(parts):
             command, route = part.command, route_of(part.command.device)
-            if rejected := part.invalid or self._admission.check(command, arrival, part.policy, route):
+            if (
+                rejected := part.invalid
+                or self._admission.check(command, arrival, part.policy, route)
+                or self._check_pulses(command, route, pulsed)
+            ):
                 results[index] = rejected.result(command)
                 self._ledger.report(command, results[index])
         return results
+
+    def _check_pulses(self, command: Command, route: CommandTarget, pulsed: set[str]) -> Rejection | None:
+        """Reject a value that would meet a pulse. Add its target to `pulsed` if it may begin one."""
+        if command.target in pulsed:
+            reason = "found a value after a pulse of the same tag, expected it in a later command"
+            return rejection(reason, RefusalCause.BUSY)
+        if implements(route, BusyTarget) and (reason := route.busy_reason(command.device, command.tag)):
+            return rejection(reason, RefusalCause.BUSY)
+        traits = self._admission.points[command.target].traits
+        is_momentary = traits is not None and not traits.is_repeatable and isinstance(command.value, bool)
+        if is_momentary or command.action.operation is Operation.PULSE:
+            pulsed.add(command.target)
+        return None
 
     async def _run(
         self,

@@ -15,6 +15,7 @@ from gateway.core.batch import Batch
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.ports import CommandTarget, RoundingTarget, SelectTarget, ValidatingTarget
+from gateway.core.pulses import BusyTarget
 from gateway.core.quality import BAD, INVALID, NOT_YET_READ, OUT_OF_RANGE, OVERFLOW, UNCERTAIN, Quality, worst
 from gateway.pipeline.translate.expression import NAMES, Expression, compile_block
 
@@ -297,6 +298,10 @@ class ScaledTarget:
         if result.value is None or tag_expression is None or tag_expression.has_memory:
             return msgspec.structs.replace(result, value=None)
         return msgspec.structs.replace(result, value=tag_expression.result(result.value, 0)[0])
+
+    def busy_reason(self, device: str, tag: str) -> str:
+        """Return why the driver would reject a command as busy; see `BusyTarget`."""
+        return self._target.busy_reason(device, tag) if implements(self._target, BusyTarget) else ""
 
     def value_objection(self, command: Command) -> str:
         """Return why the command's value would be rejected, in the command's unit;

@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from gateway.core.alarms import Alarms
-from gateway.core.command import SET, Action, Operation, Outcome, RefusalCause
+from gateway.core.command import SET, Action, Assignment, Operation, Outcome, RefusalCause
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import PULSES, is_backed_up
@@ -183,3 +183,48 @@ async def test_unknown_version_writes_nothing_and_is_reported(tmp_path):
 
 def test_ends_are_neither_backed_up_nor_restored():
     assert not is_backed_up(PULSES)
+
+
+SHARED_REGISTER = (
+    LINK
+    + """devices:
+  d:
+    link: plc
+    unit: 1
+    bit_write: rmw
+    tags:
+      horn: {at: "hr:5", bit: 0, write: {pulse: 500ms, long_pulse: 8s}}
+      reset: {at: "hr:5", bit: 1, write: {}}
+      speed: {at: "hr:6", type: float32, expr: "value + 2", write: {expr: "value - 2"}}
+"""
+)
+
+
+@pytest.mark.parametrize(("action", "duration_ms", "words"), [(SET, 500, [1, 0, 2]), (LONG, 8000, [1, 3, 0])])
+@in_virtual_time
+async def test_a_bit_that_the_device_resets_does_not_prolong_a_pulse(tmp_path, action, duration_ms, words):
+    plc = LatePlc()
+    async with running(tmp_path, SHARED_REGISTER, plc) as gateway:
+        await pulse(gateway, action)
+        assert (await gateway.dispatcher.command("d", "reset", True, issuer="test")).outcome is Outcome.SENT
+        plc.words[5] &= ~2
+        await asyncio.sleep(12)
+        written_ns = {pdu[-1]: at for at, _unit, pdu in plc.asked if pdu[0] == 6}
+        assert (round((written_ns[0] - written_ns[1]) / MS), [*written_ns]) == (duration_ms, words)
+
+
+@pytest.mark.parametrize("is_pulsing", [True, False])
+@in_virtual_time
+async def test_a_recipe_that_would_meet_a_pulse_writes_nothing(tmp_path, is_pulsing):
+    plc = LatePlc()
+    horn = Assignment(device="d", tag="horn", value=True)
+    recipe = [Assignment(device="d", tag="speed", value=8), horn]
+    async with running(tmp_path, SHARED_REGISTER, plc) as gateway:
+        if is_pulsing:
+            await pulse(gateway, LONG)
+        result = await gateway.dispatcher.command_all(
+            recipe if is_pulsing else [*recipe, horn], issuer="test"
+        )
+        assert (result.outcome, result.cause, plc.words[6]) == (Outcome.REJECTED, RefusalCause.BUSY, 0)
+        await asyncio.sleep(9)
+        assert (await gateway.dispatcher.command_all(recipe, issuer="test")).outcome is Outcome.SENT
