@@ -158,7 +158,9 @@ class CommandDispatcher(Part):
         if rule is None or parsed is None:
             message.acknowledge()
             return
-        if self.in_flight >= IN_FLIGHT_MAX:
+        if self.in_flight >= IN_FLIGHT_MAX and not self._is_exempt(
+            parsed, f"uplink:{message.uplink}", rule.arrival(message, parsed)
+        ):
             self.overload_rejections += 1
             parsed = _too_many(parsed)
         if self.in_flight >= IN_FLIGHT_WITH_REJECTED_MAX:
@@ -172,6 +174,18 @@ class CommandDispatcher(Part):
         work = self._handle(message, rule, parsed)
         # Start eagerly: under heavy polling, each event loop iteration costs the command milliseconds.
         self._launch("command", work if rule.rule.model.when == "leading" else start_eagerly(work))
+
+    def _is_exempt(self, parsed: ParsedMessage, issuer: str, arrival: Arrival) -> bool:
+        """Return whether a command may exceed `IN_FLIGHT_MAX`, as it may be the last value of a slider.
+
+        The values that it supersedes are in flight until they have been audited.
+        """
+        return (
+            not arrival.has_response
+            and isinstance(parsed, ParsedCommand)
+            and self.in_flight < IN_FLIGHT_WITH_REJECTED_MAX
+            and self._gatekeeper.is_queued(target_of_message(parsed), issuer)
+        )
 
     def flooded(self) -> None:
         """Count a command that was rejected during a flood without an audit record."""
@@ -256,7 +270,7 @@ class CommandDispatcher(Part):
             result = await self._gatekeeper.reject(parsed, issuer=issuer)
             self._record_last(parsed, result)
             return result
-        with self._track_in_flight() as resume_readers:
+        with self._track_in_flight(is_exempt=self._is_exempt(parsed, issuer, arrival)) as resume_readers:
             if resume_readers is None:
                 return await self._gatekeeper.reject(_too_many(parsed), issuer=issuer)
 
@@ -356,13 +370,13 @@ class CommandDispatcher(Part):
         await self._gatekeeper.cancel(selection)
 
     @contextmanager
-    def _track_in_flight(self) -> Iterator[Callable[[], None] | None]:
+    def _track_in_flight(self, *, is_exempt: bool = False) -> Iterator[Callable[[], None] | None]:
         """Count a command as in flight and pause the readers. Yield None if the limit is reached.
 
         Call the yielded function once the command is accepted. It resumes the readers, because the command
         may then wait for a slow device.
         """
-        if self.in_flight >= IN_FLIGHT_MAX:
+        if self.in_flight >= IN_FLIGHT_MAX and not is_exempt:
             yield None
             return
         is_held = True

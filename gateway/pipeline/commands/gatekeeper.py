@@ -100,6 +100,7 @@ class Gatekeeper:
         self._last_bridge_rejections: dict[str, str] = {}  # bridge target → reason for its last rejection
         self.groups: Final = Groups(clock, self._admission, self._ledger, self._execution)
         self.command: Final = self._admission.command
+        self.is_queued: Final = self._queues.is_queued
         self.outcomes: Final = self._ledger.outcomes
         self.failures: Final = self._ledger.failures
 

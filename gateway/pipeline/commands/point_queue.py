@@ -112,24 +112,41 @@ class PointQueues:
         return entry
 
     async def wait(self, entry: QueueEntry, *, within_ns: int) -> Rejection | None:
-        """Wait for the command's turn. Return a rejection if it is superseded or times out.
-
-        A sender without a response cannot retry, so its newest command must not expire behind its older
-        ones. It supersedes them when half of its time is over.
-        """
+        """Wait for the command's turn. Return a rejection if it is superseded or times out."""
         timeout_s = max(within_ns, 0) / 1e9
         if not entry.has_response:
-            timeout_s /= 2
-            await asyncio.wait([entry.begun], timeout=timeout_s)
-            if not entry.begun.done() and (entries := self._by_target[entry.command.target])[-1] is entry:
-                older = _replaceable(entries, entry.command, Queue.EVERY, has_response=False)
-                _supersede(entries, older, entry.command)
+            timeout_s = await self._overtake_if_late(entry, timeout_s)
         if not entry.begun.done():
             await asyncio.wait([entry.begun], timeout=timeout_s)
         if entry.begun.done():
             return entry.begun.result()
         reason = f"expired while waiting: {_busy(self._by_target[entry.command.target])}"
         return Rejection(Outcome.EXPIRED, reason, RefusalCause.BUSY)
+
+    async def _overtake_if_late(self, entry: QueueEntry, timeout_s: float) -> float:
+        """Wait while the queue moves fast enough, then supersede older commands. Return the remaining time.
+
+        A sender without a response cannot retry, so its newest command must not expire behind its older ones.
+        """
+        if entry.begun.done():
+            return timeout_s
+        entries = self._by_target[entry.command.target]
+        position = entries.index(entry)
+        while True:
+            timeout_s /= 2
+            await asyncio.wait([entry.begun], timeout=timeout_s)
+            if entry.begun.done() or entries[-1] is not entry:
+                return timeout_s
+            ahead = len(entries) - 1
+            finished, position = position - ahead, ahead
+            if finished <= ahead:  # in as much time as is left
+                older = _replaceable(entries, entry.command, Queue.EVERY, has_response=False)
+                _supersede(entries, older, entry.command)
+                return timeout_s
+
+    def is_queued(self, target: str, issuer: str) -> bool:
+        """Return whether a command of this issuer is waiting for the target."""
+        return any(entry.command.issuer == issuer for entry in self._by_target.get(target, [])[1:])
 
     def leave(self, entry: QueueEntry) -> None:
         """Remove a command from its queue and let the next one start."""

@@ -148,7 +148,7 @@ class WriteTracker:
         previous = self._writes.get(key)
         if previous is not None and not previous.ended.is_set():
             was_shown = before is not None and is_same_value(before.value, expected)
-            write.needs_change = was_shown and previous.expected != expected
+            write.needs_change = was_shown and (previous.needs_change or previous.expected != expected)
             self._end(previous)
         self._writes[key] = write
         self._watch(write)

@@ -156,6 +156,8 @@ def value_from_text(point: Point, payload: bytes, command_kind: PointKind | None
         decoded = parse_json(payload)
     except InvalidPayloadError:
         decoded = None
+    if decoded is None and all(text != name for _, name in (*point.labels, *point.flags)):
+        text = text.rstrip("\r\n") or text  # as after a number
     is_bool = point.type is ValueType.BOOL
     is_value = isinstance(decoded, int | float) and isinstance(decoded, bool) == is_bool
     # A label such as "2" may stand for 1. `raw` publishes numbers, so a number takes precedence over a label.

@@ -10,7 +10,7 @@ from tests.declared_limits import reaches
 from tests.pipeline.commands.service_rig import Service, compiled_site, in_virtual_time
 
 
-@pytest.mark.parametrize("write_s", [0.3, 0.7, 4])
+@pytest.mark.parametrize("write_s", [0.3, 0.55, 0.6, 0.7, 4])
 @pytest.mark.parametrize("source", ["json", "raw", "sparkplug"])
 @in_virtual_time
 async def test_the_last_value_of_a_slider_reaches_the_device(source, write_s):
@@ -78,3 +78,27 @@ async def test_failures_of_devices_selections_and_bridges_are_listed():
 def test_check_recommends_queue_for_home_assistant_and_sparkplug():
     warnings = [(problem.path, problem.found.partition(":")[0]) for problem in dead_ends(compiled_site())]
     assert warnings == [(("commands", index), "oven/start without queue") for index in (0, 4)]
+
+
+@in_virtual_time
+async def test_commands_that_fit_in_their_time_are_all_written():
+    service = Service(write_s=0.6)
+    for value in range(13):
+        service.publish("json/oven/sp", value)
+    await service.finish()
+    assert [value for _, value in service.writes] == list(range(13))
+
+
+@pytest.mark.parametrize("tag", ["sp", "speed"])
+@pytest.mark.parametrize("source", ["raw", "sparkplug"])
+@in_virtual_time
+async def test_the_last_value_of_a_burst_reaches_the_device(source, tag):
+    service = Service()
+    _, send = service.sparkplug()
+    for value in [1] * 300 + [2]:
+        if source == "sparkplug":
+            send("oven", **{tag: value})
+        else:
+            service.publish(f"raw/oven/{tag}", value)
+    await service.finish()
+    assert service.writes[-1] == (tag, 2)

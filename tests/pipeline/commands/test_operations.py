@@ -172,3 +172,12 @@ async def test_home_assistant_switches_a_double_point_and_has_buttons_for_a_step
         (2, "raise"),
         (1, "lower"),
     ]
+
+
+@in_virtual_time
+async def test_raw_words_may_end_with_a_newline_like_numbers():
+    service = Service()
+    for tag, text in ("jog", b"1\n"), ("jog", b"off\r\n"), ("mode", b"auto\n"), ("jog", b"\n"):
+        service.publish(f"raw/oven/{tag}", text)
+        await service.finish()
+    assert service.writes == [("jog", True), ("jog", False), ("mode", 1)]

@@ -189,3 +189,14 @@ def test_running_gateway_reads_a_written_tag_before_its_scan(tmp_path, monkeypat
             await running
 
     asyncio.run(main())
+
+
+@with_plant
+async def test_old_value_does_not_confirm_a_repeated_write_that_restores_it(plant):
+    plant.delay_s = 0.6
+    await plant.write(80)
+    await asyncio.sleep(0.4)
+    await plant.write(50)
+    await plant.write(50)
+    await asyncio.sleep(0.3)
+    assert (plant.values["a"], plant.has(50)) == (80, [None])
