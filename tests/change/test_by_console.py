@@ -15,6 +15,7 @@ from urllib.request import HTTPCookieProcessor, build_opener
 import pytest
 
 from gateway.api.users.store import Role, UserStore
+from gateway.change.transaction import CONFIRM_S_MAX
 from gateway.features.demo.ports import free_port
 from gateway.fleet.locations import Locations
 from tests.change.table import CHANGES, Change, Site
@@ -31,6 +32,10 @@ from tests.system.waiting import until
 from tests.timeouts import scaled_timeout, slowness
 
 pytestmark = pytest.mark.interop
+
+# The gateway waits beyond the deadline for first attempts. After 90 s, the alarm about the missing fleet
+# agent would go to the recipients, which must stay idle.
+DEADLINE_S_MAX = 15
 
 
 def apply(api: ApiClient, configuration: dict[str, Any], **options: Any) -> Any:
@@ -78,16 +83,15 @@ def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
         api = ApiClient(SimpleNamespace(url=f"http://{site.config['console']['listen']}"), "anna")
         before = gateway.status()["config_version"]
 
-        apply(
-            api,
-            change.apply_to(site),
-            confirm_s=round(6 * slowness() if change.fault else scaled_timeout(30)),
-        )
-        if "console.listen" not in change.edits:
+        loses_console = "console.listen" in change.edits
+        ends_at_deadline = change.fault and not loses_console
+        confirm_s = min(round(6 * slowness()), DEADLINE_S_MAX) if ends_at_deadline else CONFIRM_S_MAX
+        apply(api, change.apply_to(site), confirm_s=confirm_s)
+        if not loses_console:
             assert api("POST", "config/confirm", {}).code == 202  # immediately, before any link has failed
 
         reason = outcome(api)
-        assert change.fault in reason if change.fault else not reason
+        assert change.fault in reason if change.fault else not reason, reason
         assert (gateway.status()["config_version"] == before) == bool(change.fault)
 
 

@@ -58,7 +58,7 @@ def test_command_commits_or_rolls_back(plant: Plant, make_gateway: Any, tmp_path
 
         dead = {"press": {**config["links"]["press"], "host": f"127.0.0.1:{free_port()}"}}
         proposed = propose(links=dead)
-        done = confirm("--timeout", str(round(12 * slowness())))
+        done = confirm("--timeout", str(min(round(12 * slowness()), 20)))
         assert (done.returncode, file.read_text()) == (1, text)
         assert "rolled back to the previous configuration: " in done.stderr
         assert "link press is down" in done.stderr
