@@ -52,6 +52,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
     units: dict[int, ServedUnit]
     tls: ssl.SSLContext | None
     problems: tuple[Problem, ...]
+    ambiguous_writes: tuple[Problem, ...] = ()  # warnings of `gateway check`
 
     def shows(self) -> str:
         """Return a one-line, human-readable summary of the exposed points."""
@@ -106,7 +107,21 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
         units=units,
         tls=tls,
         problems=(*problems, *tls_problems),
+        ambiguous_writes=tuple(
+            problem for of_unit in served.values() for problem in _shared_steps(of_unit, paths)
+        ),
     )
+
+
+def _shared_steps(of_unit: Sequence[Served], paths: dict[Served, ExposedPoint]) -> Iterable[Problem]:
+    """Yield a warning for each writable step position that shares its register."""
+    for step in (entry for entry in of_unit if entry.is_writable and entry.takes_steps):
+        if sum((entry.table, entry.start) == (step.table, step.start) for entry in of_unit) > 1:
+            found = (
+                f"the step position {step.point.name} in a shared register: at positions 1 and 2, writing "
+                "the position back cannot be told from a step, and is rejected"
+            )
+            yield Problem(paths[step].path, found, "a separate register for it")
 
 
 def make_server(

@@ -18,6 +18,7 @@ from drivers.modbus.pack import Pack, compile_pack
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.core.conversion import Conversion, is_current
 from gateway.core.point import Layout, Point, Value
+from gateway.core.point_kind import PointKind
 from gateway.core.quality import (
     BAD,
     COMM_LOST,
@@ -60,6 +61,11 @@ class Served(msgspec.Struct, frozen=True, kw_only=True):
         return point.device, point.tag
 
     @property
+    def takes_steps(self) -> bool:
+        """Whether the point shows a position, but is written with the codes for lower and raise."""
+        return self.conversion is not None and self.conversion.point.command_kind is PointKind.STEP
+
+    @property
     def start(self) -> int:
         """The address of the point's first register or bit."""
         return self.field.start
@@ -77,6 +83,8 @@ class Write(NamedTuple):
     value: Value  # in the wire form; None for NaN or a sentinel
     is_shown: bool  # it is part of a register, and equals the current reading
     is_shared: bool  # its register has other points too
+    is_alone: bool  # the request affects no other point of its register
+    is_current: bool  # the server shows its current value, not a held value, a sentinel or an exception
 
 
 class _Item:
@@ -352,8 +360,9 @@ class RegisterMap:
                 item_data = (int.from_bytes(item_data, "big") & item.mask).to_bytes(2, "big")
             value = None if item_data == served.sentinel else decode(served, item_data)
             is_shown = bool(item.mask) and item.is_current and item_data == item.exposed
-            is_shared = len(self._owners.get(served.start, ())) > 1
-            point_writes.append(Write(served, value, is_shown, is_shared))
+            others = [owner for owner in self._owners.get(served.start, ()) if owner is not item]
+            is_alone = not any(other.mask & named for other in others)
+            point_writes.append(Write(served, value, is_shown, bool(others), is_alone, item.is_current))
         return point_writes if covered == end else ExceptionCode.ILLEGAL_DATA_ADDRESS
 
 

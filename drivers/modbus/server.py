@@ -129,14 +129,15 @@ class PointModel:
     ) -> ExceptionCode | DeferredWrite | None:
         """Convert a mask write to commands for the points that have bits in `mask`."""
 
-        def compose() -> list[Write] | ExceptionCode:
-            content = self._read(unit, Table.HOLDING_REGISTERS, address, 1)
-            if isinstance(content, ExceptionCode):
-                return content
-            data = (int.from_bytes(content, "big") & ~mask | bits).to_bytes(2, "big")
+        def apply_to(content: int) -> list[Write] | ExceptionCode:
+            data = (content & ~mask | bits).to_bytes(2, "big")
             return self._point_writes(unit, Table.HOLDING_REGISTERS, address, data, named=mask)
 
-        writes = compose()
+        def compose() -> list[Write] | ExceptionCode:
+            content = self._read(unit, Table.HOLDING_REGISTERS, address, 1)
+            return content if isinstance(content, ExceptionCode) else apply_to(int.from_bytes(content, "big"))
+
+        writes = apply_to(0)  # a point whose bits are all named needs no reading
         if isinstance(writes, ExceptionCode):
             return writes
         partial = [write for write in writes if (wire_mask(write.served.field) or 0xFFFF) & ~mask]

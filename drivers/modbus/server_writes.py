@@ -13,12 +13,12 @@ from drivers.modbus.wire.pdu import ExceptionCode
 from gateway.core.command import Assignment, CommandResult, Outcome, RefusalCause
 from gateway.core.conversion import ConversionError
 from gateway.core.point import Value
-from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandService
 from gateway.core.quality import GOOD
 from gateway.core.written_values import WrittenValues
 
 _SHOWN_WAIT_S: Final = 0.25  # well below the usual timeouts of clients
+_STEP_CODES: Final = (1, 2)  # lower and raise
 
 
 class ServerWrites:
@@ -67,18 +67,23 @@ class ServerWrites:
         """
         async with self._mask_locks[partial[0].served]:
             await self._wait_shown(partial)
-            for write in partial:
-                if self._is_outdated(write.served):
-                    reason = "a mask write needs the value, which was not read since the last write"
-                    await self._commands.reject(
-                        *write.served.tag, write.value, issuer=issuer, reason=reason, cause=RefusalCause.BUSY
-                    )
-                    return ExceptionCode.SERVER_DEVICE_FAILURE
             writes = compose()
             if isinstance(writes, ExceptionCode):
+                await self._reject_mask(partial[0].served, issuer, RefusalCause.DEVICE)
                 return writes
+            kept = {write.served for write in partial}
+            for write in writes:
+                if write.served in kept and (not write.is_current or self._is_outdated(write.served)):
+                    cause = RefusalCause.BUSY if write.is_current else RefusalCause.DEVICE
+                    await self._reject_mask(write.served, issuer, cause)
+                    return ExceptionCode.SERVER_DEVICE_FAILURE
             writes = self.needed(writes)
             return await self.submit(writes, issuer) if writes else None
+
+    async def _reject_mask(self, served: Served, issuer: str, cause: RefusalCause) -> None:
+        state = "was not read since the last write" if cause is RefusalCause.BUSY else "is bad or stale"
+        reason = f"a mask write needs the value of the register, which {state}"
+        await self._commands.reject(*served.tag, None, issuer=issuer, reason=reason, cause=cause)
 
     async def _execute(self, writes: Sequence[Write], issuer: str) -> ExceptionCode | None:
         assignments = []
@@ -101,9 +106,8 @@ class ServerWrites:
         )
 
     def _is_unchanged(self, write: Write) -> bool:
-        conversion = write.served.conversion
-        if conversion and conversion.point.command_kind is PointKind.STEP and not write.is_shared:
-            return False  # the code of a step has nothing to do with the position that is shown
+        if write.served.takes_steps:  # only a position that is no code was certainly just written back
+            return write.is_shown and not write.is_alone and write.value not in _STEP_CODES
         return write.is_shown and not self._is_outdated(write.served)
 
     def _is_repeated(self, write: Write) -> bool:
@@ -111,6 +115,7 @@ class ServerWrites:
         conversion = write.served.conversion
         if (
             not write.is_shared
+            or write.served.takes_steps
             or self.written is None
             or conversion is None
             or conversion.point.is_repeatable
@@ -133,6 +138,11 @@ class ServerWrites:
 def _converted(write: Write) -> Value:
     if write.value is None:
         raise ConversionError('found NaN or data that means "no value", expected a value')
+    if write.served.takes_steps and write.is_shown and not write.is_alone:
+        raise ConversionError(
+            f"found {write.value} in a shared register, which is both the position and the code of a step, "
+            "expected a mask write (function 22), or a separate register for the step position"
+        )
     conversion = write.served.conversion
     return write.value if conversion is None else conversion.from_wire(write.value)
 

@@ -20,6 +20,16 @@ class LinkWithUnreadTags(Protocol):
         ...
 
 
+@runtime_checkable
+class ServerWithAmbiguousWrites(Protocol):
+    """A compiled server that rejects some writes, because its layout gives them two meanings."""
+
+    @property
+    def ambiguous_writes(self) -> Iterable[Problem]:
+        """A warning for each such point."""
+        ...
+
+
 def dead_ends(compiled: Compiled) -> Iterator[Problem]:
     """Yield unused uplinks, stopped mappings, the warnings of features, and the features that failed."""
     site = compiled.site
@@ -32,6 +42,9 @@ def dead_ends(compiled: Compiled) -> Iterator[Problem]:
     for link in compiled.links.values():
         if isinstance(link, LinkWithUnreadTags):
             yield from link.unread_tags()
+    for server in compiled.servers.values():
+        if isinstance(server, ServerWithAmbiguousWrites):
+            yield from server.ambiguous_writes
     yield from site.stopped_mappings()
     yield from unqueued_bools(compiled)
     planners = Planners(site)

@@ -127,6 +127,24 @@ async def test_held_value_is_the_last_one_that_fitted_whether_or_not_it_was_read
     assert not gateway.hub.image.snapshot(gateway.hub.image.place("d", "speed")[0]).watchers
 
 
+@pytest.mark.parametrize(
+    ("points", "response", "writes", "failures"),
+    [
+        (SPEED % "uint16", "9604", [], ["d/speed"]),
+        (SPEED % "uint16, bad: {value: 1000}", "9604", [], ["d/speed"]),
+        (WORD, "16 0000 fffe 0001", [JOG_ON], []),
+    ],
+)
+@in_virtual_time
+async def test_mask_write_needs_only_the_values_that_it_keeps(tmp_path, points, response, writes, failures):
+    plc = LatePlc()
+    del plc.words[1], plc.words[10]
+    async with running(tmp_path, SITE % points, plc) as gateway:
+        assert await request(gateway, "16 0000 fffe 0001") == response
+        assert plc.writes() == writes
+        assert [failure.tag for failure in gateway.dispatcher.status().failures] == failures
+
+
 STATION = """
 links:
   rtu: {driver: iec104, host: 127.0.0.1}
