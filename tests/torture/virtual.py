@@ -313,16 +313,16 @@ class VirtualSite:
         self.subscriber = Subscriber(self.plant)
         self.clock = SteppingClock()
         self.disk = SmallDisk()
+        self.networks = {PLANT_PORT: self.plant.network, BROKER_PORT: self.subscriber.network}
         self.gateway: Gateway
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Gateway]:
         """Run the gateway for the duration of the block, then stop it cleanly."""
         loop = asyncio.get_running_loop()
-        networks = {PLANT_PORT: self.plant.network, BROKER_PORT: self.subscriber.network}
 
         async def connect(factory: Any, host: str, port: int, **more: object) -> Any:
-            network = networks[port]
+            network = self.networks[port]
             network.wires[:] = [wire for wire in network.wires if wire.is_open]
             network.attempts_ns.clear()
             return await network._connect(factory, host, port, **more)
