@@ -140,7 +140,7 @@ def _converted(write: Write) -> Value:
         raise ConversionError('found NaN or data that means "no value", expected a value')
     if write.served.takes_steps and write.is_shown and not write.is_alone:
         raise ConversionError(
-            f"found {write.value} in a shared register, which is both the position and the code of a step, "
+            f"found {write.value!r} in a shared register, which is both the position and the code of a step, "
             "expected a mask write (function 22), or a separate register for the step position"
         )
     conversion = write.served.conversion
