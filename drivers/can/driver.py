@@ -243,6 +243,10 @@ class CanDriver(DeviceCommands[Writable, None]):
                 protocol.on_open(now_ns)
             self._schedule_timer()
             await bus.receive(self._process_frames)
+        except asyncio.CancelledError:  # stopped while the bus is up, as at a reload
+            for sender in self.senders().values():
+                sender.keep_received_values()
+            raise
         finally:
             self._bus = None
             self._transmitter.close("the bus is down")

@@ -28,7 +28,6 @@ signals:
   missing messages, repeated frames, bits without a database: {status: done, proof: [tests/drivers/can/signals/test_signals_protocol.py]}
   commands as complete frames, sent once or repeated until they expire: {status: done, proof: [tests/drivers/can/signals/test_signals_encoding.py, tests/drivers/can/signals/test_signals_protocol.py]}
   declared outgoing messages, start values within limits, written values across a reload: {status: done, proof: [tests/drivers/can/test_can_outgoing.py, tests/drivers/can/test_can_reload.py]}
-  values of other senders across a reload: {status: todo, why: "until their next frame, a command sends start values for them"}
   start values compared with the limits of a tag that has expr or convert: {status: todo, why: "these limits are in another unit than the signal, so only the database's range is checked"}
   several values of one command in a single frame: {status: todo, why: "each value is sent in a frame of its own, in order"}
   counters and checksums, SAE J1850 and AUTOSAR E2E 1 and 2: {status: done, how: "tested with frames from another implementation", proof: [tests/drivers/can/signals/test_signals_protection.py]}

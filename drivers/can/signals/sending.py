@@ -62,6 +62,7 @@ class _SetPoint(msgspec.Struct, kw_only=True):
     wall_ns: int  # when it was sent
     sent_ns: int = 0  # when it was sent, on the monotonic clock
     is_shown: bool = False
+    is_received: bool = False  # another sender set it before a reload
     data: bytes = b""  # the frame of its command
     every_ns: int = 0  # 0 if it is not repeated
     until_ns: int = NEVER_NS  # expiry time, on the monotonic clock
@@ -106,6 +107,22 @@ class MessageSender:
         self._readers.append(reader)
         self._writables.update({writable.signal.name: writable for writable in writables})
 
+    def keep_received_values(self) -> None:
+        """Store the current values of another sender as neighbours for the commands after a reload."""
+        self.drop_replaced_values()
+        for _, data, wall_ns in self._received_frames():
+            for signal in self.message.signals:
+                is_current = self._expired.get(signal.name, 0) <= wall_ns and not self._is_overdue(signal)
+                if (
+                    is_current
+                    and signal.name not in self._set_points
+                    and is_present(self.message, signal, data)
+                ):
+                    raw = raw_bits(signal, data)
+                    self._store(
+                        _SetPoint(signal=signal, raw=raw, wall_ns=wall_ns, data=data, is_received=True)
+                    )
+
     def drop_replaced_values(self) -> None:
         """Drop the written values that another sender has replaced. Call it before the readers are reset.
 
@@ -147,6 +164,9 @@ class MessageSender:
         raw = (
             raw_bits(signal, point.data) if signal.is_big_endian != point.signal.is_big_endian else point.raw
         )
+        if point.is_received:
+            self._store(msgspec.structs.replace(point, signal=signal, raw=raw))
+            return
         if self._starts.describe_excess(self.message, signal, raw):
             self._mark_unknown([signal], point.wall_ns)
             return

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 import can
+import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
@@ -90,7 +91,8 @@ devices:
 """
 
 
-def test_devices_that_share_a_frame_keep_their_values_when_the_link_is_renamed(tmp_path: Path) -> None:
+@pytest.mark.parametrize("by_panel", [False, True])
+def test_devices_that_share_a_frame_keep_their_values_when_the_link_is_renamed(tmp_path, by_panel):
     config = tmp_path / "gateway.yaml"
     config.write_text(RELAYS)
 
@@ -99,17 +101,23 @@ def test_devices_that_share_a_frame_keep_their_values_when_the_link_is_renamed(t
         task = asyncio.get_running_loop().create_task(gateway.run(load(config, kinds())))
         await until(lambda: gateway.is_started and not gateway.links.offline_reason("pump"))
         await gateway._core.commands.command("pump", "run", 1.0, issuer="test")
+        if by_panel:
+            peer.send(can.Message(arbitration_id=0x201, is_extended_id=False, data=[3]))
+            await until(lambda: gateway.hub.image.find("pump", "run").value == 3)
         config.write_text(RELAYS.replace("boat", "ship"))
         gateway._reloader.request()
         await until(lambda: "ship" in gateway.links.running and not gateway.links.offline_reason("light"))
-        await until(lambda: gateway.hub.image.find("pump", "run").value == 1)
+        await until(lambda: by_panel or gateway.hub.image.find("pump", "run").value == 1)
         await gateway._core.commands.command("light", "run", 2.0, issuer="test")
         gateway._stop.set()
         await task
 
     with can.Bus(interface="virtual", channel="relays") as peer:
         asyncio.run(main())
-        assert [frame.data.hex() for frame in iter(partial(peer.recv, 0), None)] == ["01", "21"]
+        assert [frame.data.hex() for frame in iter(partial(peer.recv, 0), None)] == [
+            "01",
+            "23" if by_panel else "21",
+        ]
 
 
 def test_the_status_warns_while_a_periodic_message_is_paused(tmp_path: Path) -> None:
