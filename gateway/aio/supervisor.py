@@ -34,6 +34,7 @@ class Supervisor:
         self.crashes: Final[dict[str, int]] = {}
         self._parent = ""  # the name of the task that runs the group
         self._crash_log: CrashLog | None = None
+        self._is_closed = False
 
     async def __aenter__(self) -> Self:
         await self._group.__aenter__()
@@ -45,6 +46,7 @@ class Supervisor:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: object
     ) -> None:
+        self._is_closed = True
         for task in (*self._tasks.values(), *self._launched, *self._stopping):
             task.cancel()
         await self._group.__aexit__(kind, error, trace)  # type: ignore[arg-type]  # traceback
@@ -62,10 +64,17 @@ class Supervisor:
         task.add_done_callback(lambda done: self._remove(name, done))
 
     def launch(self, name: str, work: Coroutine[Any, Any, None]) -> None:
-        """Run `work` once as a background task. A crash is logged and not propagated."""
+        """Run `work` once as a background task. A crash is logged and not propagated.
+
+        Once the group is ending, `work` does not start, like a task that is cancelled at once.
+        """
+        if self._is_closed:
+            work.close()
+            return
         task = self._group.create_task(self._run_once(name, work), name=name)
         self._launched.add(task)
         task.add_done_callback(self._launched.discard)
+        task.add_done_callback(lambda _done: work.close())  # it may have been cancelled before it started
 
     async def stop(
         self, name: str, *, timeout_s: float = 3.0, clean_up: Callable[[], None] = lambda: None

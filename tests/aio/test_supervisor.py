@@ -5,6 +5,7 @@ prompt.
 from __future__ import annotations
 
 import asyncio
+import inspect
 import logging
 from itertools import pairwise
 
@@ -196,3 +197,18 @@ def test_exit_cancels_tasks_and_launched_work_immediately() -> None:
 
     run(main())
     assert sorted(ended) == ["command", "task"]
+
+
+def test_work_launched_around_shutdown_is_closed_without_running() -> None:
+    async def work() -> None:
+        raise InvariantError("it ran")
+
+    async def main() -> None:
+        before, during, after = work(), work(), work()
+        async with Supervisor() as supervisor:
+            supervisor.launch("before", before)
+            asyncio.get_running_loop().call_soon(supervisor.launch, "during", during)
+        supervisor.launch("after", after)
+        assert {inspect.getcoroutinestate(item) for item in (before, during, after)} == {inspect.CORO_CLOSED}
+
+    run(main())
