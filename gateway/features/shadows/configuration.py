@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import io
 import shutil
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import islice
 from pathlib import Path
@@ -39,6 +40,7 @@ FILE_BYTES_MAX: Final = 48_000  # so that a file fits in one message
 FILES_MAX: Final = 200
 POLL_INTERVAL_MS: Final = 10_000
 ERRORS_SHOWN_MAX: Final = 5
+_REMEMBERED_VERSIONS: Final = 16
 CONFIRM: Final = "no errors: apply it with `gateway shadow confirm configuration`"
 NOTHING_STAGED: Final = "there is no valid desired configuration to apply: see `gateway shadow --delta`"
 STAGED_ERRORS: Final = (
@@ -90,6 +92,8 @@ class SharedConfiguration:
         self._checked: tuple[dict[str, str], dict[str, str]] | None = (
             None  # the reported and desired files that were last validated
         )
+        # by file name, the texts that the peer has replaced since the file last changed
+        self._superseded: dict[str, deque[str]] = {}
         self._conflicts: dict[str, ResolvedValue] = {}
         self._versions: Final = ConflictFiles(directory, filesystem)
 
@@ -113,9 +117,13 @@ class SharedConfiguration:
         await self._run_in_thread(lambda: files.update(self._secrets.report(self._confirmed_texts())))
         self._record_local_edits(files)
         received, self._received = self._received, []
+        earlier = dict(self._desired_texts()) if received else {}
         for message in received:
             self._apply_message(message)
         desired = dict(self._desired_texts())
+        for name, text in earlier.items():
+            if name in files and desired.get(name, text) != text:
+                self._superseded.setdefault(name, deque(maxlen=_REMEMBERED_VERSIONS)).append(text)
         changed: dict[str, str] = {}
         await self._run_in_thread(lambda: changed.update(self._secrets.changed_files(desired)))
         if (files, changed) != self._checked:
@@ -148,16 +156,19 @@ class SharedConfiguration:
         return contents
 
     def _record_local_edits(self, files: Mapping[str, str]) -> None:
-        """Record each file edited locally since the last report as desired, unless it already has the desired
-        text.
+        """Record each file edited locally since the last report as desired.
+
+        Applying a desired text is no local edit, even if the peer has sent a newer one in the meantime.
         """
         replica = self.side.replica
         for name, text in files.items():
             reported = [
                 change.value for change in replica.changes(f"reported/{name}") if change.site == replica.site
             ]
+            if not reported or reported == [text]:
+                continue
             desired = read(replica, f"desired/{name}", self.rule)
-            if reported and reported != [text] and (desired is None or desired.value != text):
+            if text not in self._superseded.pop(name, ()) and (desired is None or desired.value != text):
                 write(replica, f"desired/{name}", text, self.rule, self._now_ms(), decides=False)
 
     def _apply_message(self, message: ReplicaUpdate | DesiredChange) -> None:

@@ -11,8 +11,10 @@ from click.testing import CliRunner
 from gateway.cli.main import cli
 from gateway.core.conflict_resolution import BothChanged
 from gateway.core.replica import State
+from gateway.disk.file_set import PENDING_CONFIRMATION, FileSet
 from gateway.disk.filesystem import RealFileSystem
-from gateway.features.shadows.configuration import SharedConfiguration
+from gateway.disk.state_directory import configuration_change
+from gateway.features.shadows.configuration import SharedConfiguration, staged_files
 from gateway.features.shadows.messages import DesiredChange
 from gateway.features.shadows.other_side import PeerSync, SavedSide
 from gateway.pipeline.plan.config_dry_run import dry_run_config
@@ -159,5 +161,22 @@ def test_secrets_stay_on_the_gateway_and_survive_a_change_by_the_cloud(tmp_path:
         delta = await rig.set_desired(**{"gateway.yaml": reported + "# new\n"})
         assert delta["gateway.yaml"].startswith("no errors")
         assert (rig.shared.directory / "gateway.yaml").read_text() == text + "# new\n"
+
+    run(main())
+
+
+def test_confirming_a_desired_file_keeps_the_version_that_arrived_meanwhile(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig, name = Rig(tmp_path), "more/scan.yaml"
+        first, second = "scan: {fast: 2s}\n", "scan: {fast: 3s}\n"
+        await rig.set_desired(**{name: first})
+        change = FileSet(RealFileSystem(), configuration_change(tmp_path / "state"))
+        change.replace(tmp_path, {name: first.encode()}, {PENDING_CONFIRMATION: "yes"})
+        await rig.set_desired(**{name: second})
+        change.confirm()
+        rig.now_ms += 10_000
+        await rig.shared.poll()
+        assert rig.published("reported")[name] == first
+        assert staged_files(tmp_path / "state") == {name: second.encode()}
 
     run(main())
