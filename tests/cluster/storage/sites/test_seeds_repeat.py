@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.storage.sites.campaign import TRIALS, prepare, try_sites
+from tests.cluster.storage.sites.combinations import combination_for_seed
 from tests.cluster.storage.sites.plant import Plant
 
 SEEDS = range(8)
@@ -27,7 +28,8 @@ def traffic(trial: str, seed: int) -> tuple[int, int]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Plant, "travel", recording_travel)
         assert try_sites(seed, trial=trial) is None
-    assert left
+    is_local = trial == "combinations" and combination_for_seed(seed).rule.startswith("site_only")
+    assert left or is_local
     return len(left), zlib.crc32(repr(left).encode())
 
 
