@@ -12,7 +12,7 @@ from drivers.modbus.decode import Decoder
 from drivers.modbus.encode import wire_mask
 from drivers.modbus.register_map import RegisterMap, Served, Write
 from drivers.modbus.role import role_of
-from drivers.modbus.server_writes import ServerWrites
+from drivers.modbus.server_writes import STEP_CODES, ServerWrites
 from drivers.modbus.wire.line_server_session import LineServerSession
 from drivers.modbus.wire.model import DeferredWrite
 from drivers.modbus.wire.pdu import ExceptionCode, Table, pack_bits, unpack_bits
@@ -142,6 +142,8 @@ class PointModel:
         found = None
         for write in writes if self._early_reads else ():
             word = self._early_reads.pop((unit, write.served), None)
+            if write.served.takes_steps and write.value not in STEP_CODES:
+                continue  # a position that is no code moves nothing
             is_modified = word != _register(write.served, start, data)
             if word and is_modified and self._units[unit].decode(write.served, word) == write.value:
                 found = write

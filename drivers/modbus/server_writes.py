@@ -18,7 +18,7 @@ from gateway.core.quality import GOOD
 from gateway.core.written_values import WrittenValues
 
 _SHOWN_WAIT_S: Final = 0.25  # well below the usual timeouts of clients
-_STEP_CODES: Final = (1, 2)  # lower and raise
+STEP_CODES: Final = (1, 2)  # lower and raise
 
 
 class ServerWrites:
@@ -126,7 +126,7 @@ class ServerWrites:
 
     def _is_unchanged(self, write: Write) -> bool:
         if write.served.takes_steps:  # only a position that is no code was certainly just written back
-            return write.is_shown and not write.is_alone and write.value not in _STEP_CODES
+            return write.is_shown and not write.is_alone and write.value not in STEP_CODES
         return write.is_shown and not self._is_outdated(write.served)
 
     def _is_repeated(self, write: Write) -> bool:

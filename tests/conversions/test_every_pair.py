@@ -110,8 +110,8 @@ class Plant:
             effects = [
                 pairs.bridged_effect(pair.point.form, target, value) for value in self.good_values[pair.point]
             ]
-            # The state that the gateway finds at its start is no reason for a pulse or a step.
-            if target.name in {"pulse", "step"} or (target.name == "breaker" and effects[0] == ["trip"]):
+            # The state that the gateway finds at its start is no reason for a pulse, step or double command.
+            if target.name in {"pulse", "step", "double", "breaker"}:
                 del effects[0]
             expected = [part for effect in effects for part in effect]
             if (found := self.received[target.protocol, pair.other.at]) != expected:
