@@ -93,6 +93,7 @@ class Core:
             opened=opened,
             run_in_thread=run_in_thread,
             offline_reason=self.links.offline_reason,
+            queued_offline_reason=lambda device: self.links.offline_reason(device, is_queued=True),
         )
         gatekeeper.on_result = told
         self.busy_devices: Final = gatekeeper.busy_devices

@@ -62,6 +62,7 @@ _log = logging.getLogger("gateway.links")
 
 CLOCKS_SHOWN_MAX: Final = 3  # warnings about device clocks, for each link
 FINISH_COMMANDS_S: Final = 5.0  # how long a reload waits for commands in flight before it closes their links
+START_QUEUED_S: Final = 2.5  # the part of that time in which commands that were already accepted may start
 _FINISH_POLL_S: Final = 0.01
 _END_PULSES_S: Final = 1.0  # how long a link that stops may take to end its pulses
 
@@ -87,6 +88,7 @@ class Links(Part):
         self._running: dict[str, Link] = {}
         self._replaced: list[Link] = []  # stopped by the reload in progress
         self._closing: set[str] = set()  # links that reject new commands because a reload will close them
+        self._start_queued_until_ns = 0  # monotonic; applies to `_closing`
         self._late_scans: dict[str, LateScans] = {}  # for the links that `max_in_flight` can speed up
         self._reports: Final = Reports()
         self._rates: Final = Rates()
@@ -253,6 +255,7 @@ class Links(Part):
         polling, but reject new commands from now on. Return whether there was a command to wait for.
         """
         self._closing = {link.spec.name for link in self._changed(compiled)}
+        self._start_queued_until_ns = self._clock.monotonic_ns() + round(START_QUEUED_S * 1e9)
 
         def busy_links() -> set[str]:
             busy = {link.spec.name for link in map(self._link_of, busy_devices()) if link}
@@ -300,12 +303,16 @@ class Links(Part):
         expressions = self._compiled.expressions
         return ScaledTarget(target, expressions.writes, expressions.tags) if expressions.writes else target
 
-    def offline_reason(self, device: str) -> str:
-        """Return why a device cannot be written to at present, or "" if it can."""
+    def offline_reason(self, device: str, *, is_queued: bool = False) -> str:
+        """Return why a device cannot be written to at present, or "" if it can.
+
+        A closing link briefly takes queued commands, such as the rest of a recipe, or "off" after "on".
+        """
         link = self._link_of(device)
         if link is None:
             return "its link is not running"
-        if link.spec.name in self._closing:
+        may_finish = is_queued and self._clock.monotonic_ns() < self._start_queued_until_ns
+        if link.spec.name in self._closing and not may_finish:
             return "a reload is closing its link"
         try:
             return link.driver.offline_reason(device)

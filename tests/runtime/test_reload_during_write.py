@@ -8,7 +8,7 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
-from gateway.core.command import Outcome
+from gateway.core.command import Assignment, Outcome
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.translate.command import ParsedCommand
 from gateway.runtime import links, runtime
@@ -25,12 +25,12 @@ devices:
   d:
     link: plc
     tags:
-      table: {at: DB1.0.0, type: "Array[0..299] of Int", write: {}}
+      table: {at: DB1.0.0, type: "Array[0..299] of Int", write: {queue: every}}
       step: {at: DB1.DBW%d, type: Int, write: {}}
 """
 
 
-@pytest.mark.parametrize("ending", ["finishes", "times out", "shutdown"])
+@pytest.mark.parametrize("ending", ["finishes", "finishes late", "times out", "shutdown"])
 def test_reload_during_a_write(tmp_path, monkeypatch, ending):
     config, plc = tmp_path / "gateway.yaml", memory_plc.MemoryPlc({1: bytes(604)})
     config.write_text(CONFIG % 600)
@@ -49,6 +49,8 @@ def test_reload_during_a_write(tmp_path, monkeypatch, ending):
     monkeypatch.setattr(memory_plc._Writer, "drain", drain)
     monkeypatch.setattr(memory_plc._Writer, "close", close)
     monkeypatch.setattr(links, "FINISH_COMMANDS_S", 0.05 if ending == "times out" else 300)
+    monkeypatch.setattr(links, "START_QUEUED_S", 300 if ending == "finishes" else 0)
+    finishes = ending.startswith("finishes")
 
     async def main():
         gateway = runtime.Gateway(config, state=tmp_path / "state", clock=SystemClock())
@@ -64,14 +66,22 @@ def test_reload_during_a_write(tmp_path, monkeypatch, ending):
         writing = asyncio.create_task(write("table", [0x0101] * 300))
         await until(lambda: plc.writes or writing.done())
         assert not writing.done(), writing.result()
+        if finishes:
+            values = [
+                Assignment(device="d", tag="table", value=[0x0101] * 300),
+                Assignment(device="d", tag="step", value=0),
+            ]
+            recipe = asyncio.create_task(gateway.dispatcher.command_all(values, issuer="test"))
         config.write_text(CONFIG % 602)
         reloading = asyncio.create_task(gateway._reloader.reload())
         if ending != "times out":
             await until(lambda: gateway.links.offline_reason("d"))
             assert (await write("step", 1)).reason == "d is offline: a reload is closing its link"
-            (resume if ending == "finishes" else gateway._stop).set()
+            (resume if finishes else gateway._stop).set()
         result = await writing
-        if ending == "finishes":
+        if finishes:
+            queued = await recipe
+            assert queued.outcome is (Outcome.SENT if ending == "finishes" else Outcome.REJECTED), queued
             assert (result.outcome, plc.blocks[1][:600]) == (Outcome.SENT, b"\1" * 600)
         else:
             assert result.outcome is Outcome.UNKNOWN

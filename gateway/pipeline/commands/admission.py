@@ -52,12 +52,14 @@ class Admission:
         clock: Clock,
         selections: Selections,
         offline_reason: Callable[[str], str],
+        queued_offline_reason: Callable[[str], str],
         inhibition: Callable[[str], str],
     ) -> None:
         """`offline_reason(device)` and `inhibition(target)` return "" if commands may be sent."""
         self._clock: Final = clock
         self._selections: Final = selections
         self._offline_reason: Final = offline_reason
+        self._queued_offline_reason: Final = queued_offline_reason
         self.inhibition: Final = inhibition
         self._last_ns: dict[str, int] = {}  # by target: when the last command was accepted
         self._ids_made = 0
@@ -159,9 +161,10 @@ class Admission:
             return None
         return Rejection(Outcome.EXPIRED, f"expired {seconds(late_ns)} ago", RefusalCause.AGE)
 
-    def check_online(self, command: Command) -> Rejection | None:
+    def check_online(self, command: Command, *, is_queued: bool = False) -> Rejection | None:
         """Return a rejection if the device cannot be reached."""
-        if offline := self._offline_reason(command.device):
+        offline_reason = self._queued_offline_reason if is_queued else self._offline_reason
+        if offline := offline_reason(command.device):
             return rejection(f"{command.device} is offline: {offline}", RefusalCause.OFFLINE)
         return None
 
@@ -199,7 +202,7 @@ class Admission:
         return (
             await self.queues.wait(queue_entry, within_ns=within_ns)
             or self.check_target_and_value(command, route)
-            or self.check_online(command)
+            or self.check_online(command, is_queued=True)
         )
 
     def recheck_after_audit(self, command: Command) -> Rejection | None:

@@ -62,11 +62,13 @@ class Gatekeeper:
         opened: AuditContents,
         run_in_thread: RunInThread,
         offline_reason: Callable[[str], str],
+        queued_offline_reason: Callable[[str], str] | None = None,
         taken_max: int = ACCEPTED_MAX,
     ) -> None:
         """`opened` is the result of `audit.open`.
 
-        `offline_reason(device)` returns "" while the device is online.
+        `offline_reason(device)` returns "" while the device is online. `queued_offline_reason` replaces it
+        for a command that was accepted earlier and has reached its turn.
         """
         self.offline_reason: Final = offline_reason
         # returns who inhibited a target and why, or ""
@@ -88,6 +90,7 @@ class Gatekeeper:
             clock=clock,
             selections=self._selections,
             offline_reason=offline_reason,
+            queued_offline_reason=queued_offline_reason or offline_reason,
             inhibition=lambda target: self.inhibition(target),  # noqa: PLW0108  # set later
         )
         self._queues: Final = self._admission.queues
