@@ -145,8 +145,8 @@ class DeviceBridge(BridgeSource):
     events: Literal["every", "changes"] | None = Field(
         None,
         description="Whether an event that repeats the previous value is written. every: yes, as for a "
-        "button; changes: no, as for a state that each message contains. Default: yes, except after a lost "
-        "connection.",
+        "button; changes: no, as for a state that each message contains. Default: changes from an MQTT or "
+        "HTTP message to a pulse, step or double command; otherwise yes, except after a lost connection.",
     )
     report: Report = Field(
         default_factory=defaults(Report), description="Which values are written, and how often."
@@ -404,8 +404,8 @@ def _warnings(model: DeviceBridge, source: Tag, target: PointTraits) -> Iterator
     if not is_operated(target):
         return
     if source.is_message_field and model.events is None:
-        found = "a pulse, step or double command that a message can send again by repeating its value"
-        expected = "events: changes if the messages report a state, or events: every if each is a command"
+        found = "a pulse, step or double command that is not sent for the first message or an unchanged value"
+        expected = "events: every if each message is a command, as from a button, or else events: changes"
         yield Problem(("to",), found, expected)
     for path, is_set in (
         (("report", "heartbeat"), model.report.heartbeat_ns > 0),

@@ -18,6 +18,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.ports import AutomaticCommands
 from gateway.core.quality import COMM_LOST, Quality
 from gateway.core.service import ServiceHealth
+from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
 from gateway.pipeline.bridges.active_route import EDGES_MAX, ActiveRoute, Report
 from gateway.pipeline.bridges.backlog import Backlog
@@ -56,6 +57,7 @@ class Bridges(FlowService[BridgePlan]):
         self._lanes: dict[str, Lane] = {}
         self._columns: dict[str, dict[Layout, dict[int, tuple[ActiveRoute, ...]]]] = {}
         self._unreachable: set[ActiveRoute] = set()  # targets whose last reading is comm-lost
+        self._unwritten: list[tuple[str, str, Value]] = []  # source, target and value of replaced routes
         self.active_routes: dict[Route, ActiveRoute] = {}
         self.lag: Final = 0  # a bridge never applies backpressure to readers
         self.is_replaying: Final = False  # a bridge never replays from disk
@@ -74,16 +76,21 @@ class Bridges(FlowService[BridgePlan]):
 
     # `connect` has already applied the plan
     async def reload(self, section: BridgePlan) -> bool:  # noqa: ARG002
-        """Pass the current values to new bridges, because a source may not report again for a long time.
-
-        A switch waits for its source's next report, so that a reload by itself switches nothing.
-        """
+        """Pass the current values to new bridges, because a source may not report again for a long time."""
         for route, active in self.active_routes.items():
-            is_switched = route.kind in {TargetKind.SWITCH, TargetKind.DOUBLE}
-            if active.seen is None and active.value_route is None and not is_switched:
+            if active.seen is None and active.value_route is None:
                 reading = self._read(route.source.device, route.source.tag)
-                if reading is not None and reading.received_ns:
+                if reading is not None and reading.received_ns and self._takes_at_reload(route, reading):
                     self._accept(active, reading.value, reading.quality, Report.STATE)
+        return True
+
+    def _takes_at_reload(self, route: Route, reading: Reading) -> bool:
+        """Return whether a new route gets its source's current value. A reload by itself switches nothing."""
+        value, code = route.convert(reading.value, reading.quality)
+        if route.kind is TargetKind.SWITCH:
+            return (route.source.name, route.target.name, value) in self._unwritten
+        if route.kind is TargetKind.DOUBLE:  # otherwise the next change would count as the first state
+            return not route.corrects_first_state(code)
         return True
 
     async def stop(self) -> None:
@@ -147,8 +154,11 @@ class Bridges(FlowService[BridgePlan]):
             }
             for bridge in bridges
         }
+        self._unwritten = []
         for route, active in previous.items():
             if route not in self.active_routes:
+                if active.queue:
+                    self._unwritten.append((route.source.name, route.target.name, active.queue[-1].value))
                 active.quality_route = None
                 active.stop()
                 self._lane_of(active).update(active)

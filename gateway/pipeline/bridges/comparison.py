@@ -87,7 +87,7 @@ def _apply_no_reading(active: ActiveRoute, desired: DesiredValue, waited_ns: int
 def _apply_difference(active: ActiveRoute, desired: DesiredValue, actual: Value, now_ns: int) -> bool:
     route, doubt = active.route, active.doubt
     if Doubt.STARTED in doubt:  # a protection relay or an operator may have switched it since the command
-        if route.restore in {Restore.ON_RETURN, Restore.ALWAYS} or not route.accepts(desired.code):
+        if route.corrects_first_state(desired.code):
             return _write_again(active, desired)
         if route.restore is not Restore.NEVER:
             found = f"found {actual!r} at startup, expected {desired.value!r}"

@@ -107,6 +107,10 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
         """Return whether a value with this quality code is written, rather than the substitute."""
         return code == GOOD_CODE or (code < BAD_CODE and self.takes_uncertain)
 
+    def corrects_first_state(self, code: int) -> bool:
+        """Return whether a double command is sent if the target differs from the source's first state."""
+        return self.restore in {Restore.ON_RETURN, Restore.ALWAYS} or not self.accepts(code)
+
     def is_at_rest(self, value: Value) -> bool:
         """Return whether `value` is the 0 or false between two steps or triggers, which is not written."""
         return (self.is_trigger or self.command_kind is PointKind.STEP) and value == 0

@@ -98,6 +98,8 @@ def route_of(site: Site, links: Mapping[str, CompiledLink], rule: BridgeRule, po
     if kind is TargetKind.SET_POINT and traits[0].kind in {PointKind.SWITCH, PointKind.DOUBLE}:
         kind = TargetKind.SWITCH  # a register that carries a switching signal
     is_call = kind.is_repeatable and not traits[1].is_repeatable  # such as a method: it keeps no value
+    may_be_telemetry = _tag(site, origin).is_message_field
+    events = model.events or ("changes" if may_be_telemetry and not kind.is_repeatable else "every")
     return Route(
         source=point.source,
         target=point.target,
@@ -114,7 +116,7 @@ def route_of(site: Site, links: Mapping[str, CompiledLink], rule: BridgeRule, po
         # see `CurrentValueLink`
         has_true_events=link is not None and not getattr(link, "reports_current_values", False),
         sends_backlog_first=_tag(site, origin).sends_backlog_first,
-        takes_equal_events=model.events != "changes",
+        takes_equal_events=events == "every",
         pauses=_pauses(model, source),
         is_trigger=traits[1].is_trigger and not target.is_calculated,
         is_call=is_call,

@@ -17,6 +17,7 @@ from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.bridges.comparison import TRIES_MAX
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.bridges import compile_bridges
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.aio.memory import LoopClock
@@ -67,6 +68,7 @@ class Plant:
 
     def __init__(self, compiled, tasks):
         self.clock, self.index = LoopClock(), LayoutIndex(compiled.layouts)
+        self.layouts = compiled.layouts
         self.written, self.offline, self.outcome, self.is_shown = [], "", Outcome.SENT, True
         self.hub = Hub(clock=self.clock, journal=self, epoch=1, image=Image([]), set_alarm=lambda _ns: None)
         self.bridges = Bridges(
@@ -122,6 +124,13 @@ class Plant:
 
     async def after(self, name, *values, **fields):
         self.put(name, *values, **fields)
+        return await self.wait()
+
+    async def reload(self, compiled):
+        """Apply other settings of the bridge. The devices keep their layouts, as in a running gateway."""
+        plan, _ = compile_bridges(compiled.site, self.layouts, compiled.virtual, compiled.links)
+        self.hub.connect(self.bridges.connect(plan), Image(self.layouts))
+        await self.bridges.reload(plan)
         return await self.wait()
 
     async def outage(self, **values):
@@ -309,7 +318,7 @@ def test_a_start_repeats_no_operation(bridged, target, keys, position, written, 
 
 @pytest.mark.parametrize("fields", [{"is_retained": True}, {"quality": q.UNCERTAIN | q.SUBSTITUTED}])
 def test_a_stored_value_is_no_command_after_an_expression(bridged, fields):
-    @bridged("m/field", "pulse", "expr: not value, accept: uncertain")
+    @bridged("m/field", "pulse", "expr: not value, accept: uncertain, events: every")
     async def _(plant):
         assert await plant.after("m/field", False, **fields) == []
         assert await plant.after("m/field", True, False) == [False, True]
@@ -367,7 +376,7 @@ def test_a_step_that_has_ended_is_not_sent_after_an_outage(bridged, seconds):
 
 
 @pytest.mark.parametrize(
-    ("keys", "counts"), [("", [2, 1, 0]), ("events: every", [2, 1, 1]), ("events: changes", [0, 0, 0])]
+    ("keys", "counts"), [("", [0, 0, 0]), ("events: every", [2, 1, 1]), ("events: changes", [0, 0, 0])]
 )
 def test_equal_messages_are_commands_or_states(bridged, tmp_path, keys, counts):
     @bridged("m/field", "pulse", keys)
@@ -379,7 +388,38 @@ def test_equal_messages_are_commands_or_states(bridged, tmp_path, keys, counts):
         assert list(map(len, written)) == counts
         assert await plant.after("m/field", False, True) == [False, True]
 
-    assert ("events: changes" in " ".join(check(tmp_path, kinds()).warnings)) is not bool(keys)
+    assert ("events: every" in " ".join(check(tmp_path, kinds()).warnings)) is not bool(keys)
+
+
+@pytest.mark.parametrize(
+    ("target", "written"), [("double", [2]), ("u/start", [True]), ("switch", [False, True, True])]
+)
+def test_telemetry_repeats_no_operation(bridged, target, written):
+    @bridged("m/field", target)
+    async def _(plant):
+        results = [await plant.after("m/field", value) for value in (False, True, True)]
+        assert [value for result in results for value in result] == written
+
+
+@pytest.mark.parametrize("keys", ["within: 1h", "restore: on-return"])
+def test_the_first_change_after_a_reload_is_written(bridged, tmp_path, keys):
+    @bridged("switch", "double")
+    async def _(plant):
+        plant.put("b/double", 1)
+        await plant.after("a/switch", True, cause=Cause.INTERROGATION)
+        assert await plant.reload(compiled_bridge(tmp_path, "switch", "double", keys)) == []
+        plant.put("b/double", 2)
+        assert await plant.after("a/switch", False, cause=Cause.INTERROGATION) == [1]
+
+
+def test_a_changed_bridge_still_writes_a_waiting_switch(bridged, tmp_path):
+    @bridged("switch", "switch")
+    async def _(plant):
+        plant.offline = "no response"
+        await plant.after("a/switch", False)
+        await plant.reload(compiled_bridge(tmp_path, "switch", "switch", "accept: uncertain"))
+        assert await plant.outage(switch=True) == [False]
+        assert await plant.reload(compiled_bridge(tmp_path, "switch", "switch")) == []
 
 
 def test_a_write_that_restarts_its_device_is_not_restored_for_ever(bridged):
