@@ -401,12 +401,14 @@ def _warnings(model: DeviceBridge, source: Tag, target: PointTraits) -> Iterator
     if source.traits().kind is PointKind.DOUBLE and is_truth_test:
         found = "an expr that is also true while the double point is off (1)"
         yield Problem(("expr",), found, "no expr: a double point is converted to a switch without one")
-    if not is_operated(target):
-        return
-    if source.is_message_field and model.events is None:
+    if source.is_message_field and model.events is None and (is_operated(target) or not model.expr):
         found = "a pulse, step or double command that is not sent for the first message or an unchanged value"
+        if not is_operated(target):
+            found = "a target that is written for every message, even if that undoes a local change"
         expected = "events: every if each message is a command, as from a button, or else events: changes"
         yield Problem(("to",), found, expected)
+    if not is_operated(target):
+        return
     for path, is_set in (
         (("report", "heartbeat"), model.report.heartbeat_ns > 0),
         (("report", "on"), model.report.on == "scan"),

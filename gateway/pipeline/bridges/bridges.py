@@ -7,6 +7,7 @@ against later readings. Lanes are independent, so a slow or offline device does 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
@@ -29,6 +30,8 @@ from gateway.pipeline.bridges.route import TARGET_STREAM, Bridge, BridgePlan, Ro
 from gateway.pipeline.bridges.status import BridgeStatus, bridge_status, bridge_warnings
 from gateway.pipeline.flow.batch_rows import item_at
 from gateway.pipeline.flow.service import FlowService, Subscription
+
+_log = logging.getLogger("gateway.bridge")
 
 STOP_S: Final = 0.3  # grace period at shutdown for commands in flight
 WAITING: Final = Bound(
@@ -159,6 +162,9 @@ class Bridges(FlowService[BridgePlan]):
             if route not in self.active_routes:
                 if active.queue:
                     self._unwritten.append((route.source.name, route.target.name, active.queue[-1].value))
+                    if not route.kind.is_repeatable:
+                        facts = {"bridge": active.name, "commands": len(active.queue)}
+                        _log.warning("bridge changed or stopped: waiting commands are not sent", extra=facts)
                 active.quality_route = None
                 active.stop()
                 self._lane_of(active).update(active)

@@ -422,6 +422,22 @@ def test_a_changed_bridge_still_writes_a_waiting_switch(bridged, tmp_path):
         assert await plant.reload(compiled_bridge(tmp_path, "switch", "switch")) == []
 
 
+def test_a_waiting_pulse_that_a_reload_drops_is_logged(bridged, tmp_path, caplog):
+    @bridged("switch", "pulse")
+    async def _(plant):
+        await plant.after("a/switch", False)
+        plant.offline = "no response"
+        await plant.after("a/switch", True)
+        assert await plant.reload(compiled_bridge(tmp_path, "switch", "pulse", "accept: uncertain")) == []
+        assert "waiting commands are not sent" in caplog.text
+
+
+@pytest.mark.parametrize("keys", ["", "events: changes", "events: every"])
+def test_check_warns_if_messages_undo_a_local_change(tmp_path, keys):
+    compiled_bridge(tmp_path, "m/field", "switch", keys)
+    assert ("undoes a local change" in " ".join(check(tmp_path, kinds()).warnings)) is not bool(keys)
+
+
 def test_a_write_that_restarts_its_device_is_not_restored_for_ever(bridged):
     @bridged("number", "number")
     async def _(plant):
