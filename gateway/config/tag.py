@@ -106,10 +106,10 @@ class Write(Model):
         alias="within",
         description="Maximum time until the device shows a written value. The tag is read until then.",
     )
-    queue: Literal["every", "latest"] | None = Field(
-        None,
+    queue: Literal["every", "latest"] = Field(
+        "every",
         description="What happens to commands while another command for the tag is in progress. every: they "
-        "are sent in order; latest: only the newest is sent and the others are rejected. Default: every, but "
+        "are sent in order; latest: only the newest is sent and the others are rejected. Without this key, "
         "a bool is rejected as busy. Double points, steps, pulses and anything with select-before-operate "
         "are always rejected as busy.",
     )
@@ -123,6 +123,18 @@ class Write(Model):
         "servers with user accounts. viewer: every user. Programs that the configuration authorises need "
         "no role.",
     )
+
+    @property
+    def has_queue(self) -> bool:
+        """Whether the configuration sets `queue`, which a bool needs for its commands to wait."""
+        return "queue" in self.model_fields_set
+
+    def __eq__(self, other: object) -> bool:
+        """Also compare `has_queue`, so that a reload notices an added `queue: every`."""
+        return isinstance(other, Write) and self.has_queue == other.has_queue and super().__eq__(other)
+
+    def __hash__(self) -> int:
+        return hash((self.min, self.max, self.expr))
 
     def problems(self) -> Iterable[Problem]:
         if self.min is not None and self.max is not None and self.min > self.max:

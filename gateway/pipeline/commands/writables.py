@@ -47,12 +47,12 @@ class Writables(Mapping[str, Writable]):
         if write is None:
             return Writable(point=point, traits=model.traits())
         is_switch = model.is_switch or name in self._switched
-        is_queued = not is_switch or (write.queue is not None and model.is_plain_bool)
+        is_queued = not is_switch or (write.has_queue and model.is_plain_bool)
         return Writable(
             point=point,
             low=write.min,
             high=write.max,
-            queue=Queue(write.queue or "every") if is_queued else Queue.NEVER,
+            queue=Queue(write.queue) if is_queued else Queue.NEVER,
             role=Role.of(write.role),
             traits=model.traits(),
             has_strict_enum=write.enum == "strict",

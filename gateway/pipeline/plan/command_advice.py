@@ -26,7 +26,7 @@ def unqueued_bools(compiled: Compiled) -> Iterator[Problem]:
         for point in points:
             if point.writable and (device := site.devices.get(point.device)) is not None:
                 tag = device.tags[point.tag].model
-                if tag.write is not None and tag.write.queue is None and tag.is_plain_bool:
+                if tag.write is not None and not tag.write.has_queue and tag.is_plain_bool:
                     names.append(point.name)
         if names:
             listed = ", ".join(names[:3]) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
