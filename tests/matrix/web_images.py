@@ -17,6 +17,12 @@ from tests.matrix.plant import Plant, is_poison, raising
 from tests.matrix.rows import Fault
 
 SOURCE, ARCHIVE = "source/stow", "destination/stow-archive"
+_SERIES: Final = {
+    "SOPClassUID": "1.2",
+    "StudyInstanceUID": "1.3",
+    "SeriesInstanceUID": "1.4",
+    "Modality": "CT",
+}
 
 
 async def _read_message(reader: asyncio.StreamReader) -> tuple[bytes, bytes]:
@@ -32,7 +38,7 @@ class _Scanner(peers.Peer):
 
     async def exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         name = self.next_id(self._ids)
-        body = KIND.example({"SOPClassUID": "1.2", "SOPInstanceUID": f"1.2.{name}", "Modality": "CT"})
+        body = KIND.example({**_SERIES, "SOPInstanceUID": f"1.2.{name}"})
         writer.write(peers.STOW_REQUEST % len(body) + body)
         status = (await _read_message(reader))[0].split()[1]
         if status in {b"200", b"409"}:
@@ -42,8 +48,9 @@ class _Scanner(peers.Peer):
 class _Archive(peers.Peer):
     async def exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         _, body = await _read_message(reader)
-        self.items.update(name.decode() for name in re.findall(rb"1\.2\.(stow\d+|poisoned)", body))
-        response = encode_json([Outcome("1.2", "1.2.3")])
+        names = {name.decode() for name in re.findall(rb"1\.2\.(stow\d+|poisoned)", body)}
+        self.items.update(names)
+        response = encode_json([Outcome("1.2", f"1.2.{name}") for name in names])
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(response) + response)
 
 

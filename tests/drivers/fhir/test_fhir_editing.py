@@ -359,7 +359,7 @@ def test_every_value_of_the_official_examples_can_be_read_copied_and_removed(for
         return json.loads(data, parse_float=Decimal) if is_json else read_xml(data, standard_definitions())[0]
 
     def edit_own(data, step):
-        return edit(data, {**step, "when": {"resourceType": "*"}})  # in a Bundle too
+        return edit(data, {**step, "when": {"resourceType": resource["resourceType"]}})  # in a Bundle too
 
     files = sorted(EXAMPLES.glob("*.json"))
     assert len(files) > 300

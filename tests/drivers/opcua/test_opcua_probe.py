@@ -106,7 +106,8 @@ def test_probe_actions_against_own_server(tmp_path):
             "Good",
             "  Outcome  'verified'  string",
         ]
-        rejected = await run_probe("call", *write, "Setpoint", "int16:3", expected=1)
+        assert (await run_probe("call", *write, "Setpoint", "int16:3"))[1] == "Good"
+        rejected = await run_probe("call", *write, "Setpoint", "string:high", expected=1)
         assert rejected[1:] == ["BadInvalidArgument", "  Value: BadTypeMismatch"]
         seen = await run_probe("subscribe", "ns=1;s=plant/Ramp", mode=SecurityMode.NONE)
         assert len(seen) > 3

@@ -148,6 +148,7 @@ def test_time_and_memory_grow_linearly(name: str) -> None:
         seconds.append(min(spent))
     for size in (100, 1_600):  # tracing memory is slow
         data = MANY[name](size)
+        gc.collect()  # empties the free lists, whose reuse is not traced
         tracemalloc.start()
         validate(data)
         peaks.append(tracemalloc.get_traced_memory()[1])
