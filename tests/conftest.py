@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import os
 import signal
 import uuid
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from gateway.aio.backports import patch_asyncio
 from gateway.aio.heap import YOUNG_MAX
+from gateway.features.demo import ports
 from tests.search_path import prefer_system_programs
 
 prefer_system_programs()
@@ -83,4 +86,12 @@ def _private_gateway_registry(_gateway_registries):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("GATEWAY_REGISTRY", str(_gateway_registries / uuid.uuid4().hex))
         patch.setenv("XDG_STATE_HOME", str(_gateway_registries / uuid.uuid4().hex))
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _release_reserved_ports():
+    """Release a test's ports when it ends. Each takes a descriptor, and `select` accepts only 1,024."""
+    with contextlib.ExitStack() as releases, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ports, "atexit", SimpleNamespace(register=releases.callback))
         yield
