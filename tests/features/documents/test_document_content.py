@@ -95,14 +95,18 @@ def test_reader_of_a_document_sees_its_rejection_reasons(tmp_path: Path) -> None
 
 @pytest.mark.integration
 def test_field_readers_cached_for_searches_are_bounded(tmp_path: Path) -> None:
+    def live_readers() -> list[FieldReader]:
+        gc.collect()
+        return [obj for obj in gc.get_objects() if isinstance(obj, FieldReader)]
+
     async def work() -> None:
+        of_other_tests = live_readers()
         async with documents(tmp_path, json=JsonDocuments()) as (service, requests):
             await service.accept(Document.of("json", b'{"place7":"x"}'), fields={})
             for number in range(READERS_MAX + 10):
                 result = await requests.list(DocumentQuery(where={f"place{number}": "x"}), 9, by="anna")
                 assert len(result.documents) == (number == 7)
-            gc.collect()
-            assert sum(isinstance(obj, FieldReader) for obj in gc.get_objects()) <= READERS_MAX
+            assert len(live_readers()) - len(of_other_tests) <= READERS_MAX
 
     asyncio.run(work())
 
