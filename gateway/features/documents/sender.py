@@ -365,7 +365,10 @@ class DocumentSender:
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._resend_at_s:
             self._resend_at_s = now_s + self._confirmation_backoff.wait_s()
-        await asyncio.sleep(self._resend_at_s - now_s)
+        resend_at_s = self._resend_at_s
+        await asyncio.sleep(resend_at_s - now_s)
+        if self._resend_at_s == resend_at_s:  # a timer may fire early by the clock's resolution
+            self._resend_at_s = now_s
 
     def _hold(self, reason: str) -> None:
         _log.warning("document queue is held", extra={"destination": self._queue.name, "reason": reason})
