@@ -68,7 +68,7 @@ class PowerCut(BaseException):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("last_step", ["keep", "go_back"])
+@pytest.mark.parametrize("last_step", ["end_probation", "roll_back"])
 def test_each_step_can_be_repeated_after_a_power_cut_at_any_rename(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, last_step: str
 ) -> None:
@@ -106,7 +106,9 @@ def test_each_step_can_be_repeated_after_a_power_cut_at_any_rename(
                 step()
         state = releases.state()
         assert not state.is_on_probation
-        assert releases.describe(state.current or "").version == ("2" if last_step == "keep" else "1")
+        assert releases.describe(state.current or "").version == (
+            "2" if last_step == "end_probation" else "1"
+        )
         if left[0] > 0:
             break
     assert number > 15

@@ -141,7 +141,7 @@ def test_failover_keeps_registry_permits_and_certificate_authority(tmp_path: Pat
         first = serving(1, 2, 3)
         others = [member for member in servers if member != first]
         until(lambda: all(servers[member].view().stands_by_for == first for member in others), "two stand by")
-        with pytest.raises(FleetError, match=f"the server of member {first} serves"):
+        with pytest.raises(FleetError, match=f"the server of member {first} is active"):
             servers[others[0]].send_request("status")
         early, late, lost = (servers[first].pair(name) for name in ("early", "late", "lost"))
         servers[first].send_request("shut-out", gateway="lost")
