@@ -85,7 +85,7 @@ from pathlib import Path
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Report
 from gateway.fleet.stick import folder, importing, reports
-locations = Locations.of(Path("state").absolute())
+locations = Locations.from_state_dir(Path("state").absolute())
 [found] = folder.find_sticks(locations)
 importing.import_stick(found, locations)
 for serial in 1, 2:
