@@ -146,7 +146,7 @@ def test_reload_releases_the_previous_configuration(tmp_path: Path, monkeypatch:
                 site.write("more/d.yaml", DEVICE % ("d", "l", unit))
                 assert await site.reload() == 1
             assert site.gateway.site.devices["e"] is unchanged  # unchanged parts are reused
-            sites = [item for item in gc.get_objects() if isinstance(item, Site)]
+            sites = [item for item in gc.get_objects() if type(item) is Site]
             return sum(item.directory == tmp_path for item in sites)
 
     assert asyncio.run(main()) == 1

@@ -97,7 +97,7 @@ def test_reader_of_a_document_sees_its_rejection_reasons(tmp_path: Path) -> None
 def test_field_readers_cached_for_searches_are_bounded(tmp_path: Path) -> None:
     def live_readers() -> list[FieldReader]:
         gc.collect()
-        return [obj for obj in gc.get_objects() if isinstance(obj, FieldReader)]
+        return [obj for obj in gc.get_objects() if type(obj) is FieldReader]
 
     async def work() -> None:
         of_other_tests = live_readers()
