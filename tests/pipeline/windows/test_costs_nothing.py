@@ -81,6 +81,10 @@ def test_additional_devices_use_few_bytes_per_windowed_tag(tmp_path: Path) -> No
         finally:
             tracemalloc.stop()
 
+    def typical(devices: int, tags: list[str]) -> int:
+        """Return the median: one sample may include the growth of a table that the whole process shares."""
+        return sorted(memory_used(devices, tags) for _ in range(3))[1]
+
     memory_used(1, read + over_time)  # warm-up for one-off imports and caches
-    more = [memory_used(12, tags) - memory_used(2, tags) for tags in (read, read + over_time)]
+    more = [typical(12, tags) - typical(2, tags) for tags in (read, read + over_time)]
     assert (more[1] - more[0]) / (10 * len(over_time)) < 60, more
