@@ -156,8 +156,9 @@ def test_hanging_open_times_out_without_blocking_the_loop(
 
     async def after() -> None:
         await script()
-        assert threading.active_count() < 10  # one call at a time
+        assert len(set(threading.enumerate()) - earlier_threads) < 8  # one call at a time
 
+    earlier_threads = set(threading.enumerate())
     run_endpoint(after, link, owner)
     assert owner.events == []
     assert not opened

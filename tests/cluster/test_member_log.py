@@ -17,6 +17,7 @@ from gateway.cluster.log import GroupId, Loss, MemberLog, RecoveredRecord
 from gateway.cluster.node import _Recovery
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
+from tests.descriptors import open_descriptors
 from tests.disk.faulty import Crash, FaultyFileSystem, Inode
 
 HERE = Path("/log")
@@ -385,7 +386,7 @@ def test_records_after_a_restart_refer_to_the_earlier_promise() -> None:
 
 def test_no_file_descriptor_leaks(tmp_path: Path) -> None:
     def count() -> int:
-        return len(list(Path("/proc/self/fd").iterdir()))
+        return len(open_descriptors(tmp_path))
 
     at_first = count()
     for index in (1, 2):
@@ -400,7 +401,7 @@ def test_no_file_descriptor_leaks(tmp_path: Path) -> None:
         write(log, 1, entry(index))
         before = count()
         assert log.read(1, index, index, 100) == [entry(index)]
-        assert count() == before
+        assert count() == before > at_first
         log.close()
         assert count() == at_first
 

@@ -15,6 +15,7 @@ from gateway.cluster.consensus.strategy import Members, Snapshot
 from gateway.cluster.snapshots import KEPT, Snapshots, decode_snapshot, encode_snapshot
 from gateway.core.errors import RemoteProtocolError, StorageError
 from gateway.disk.filesystem import RealFileSystem
+from tests.descriptors import open_descriptors
 from tests.disk.faulty import Crash, FaultyFileSystem
 
 HERE = Path("/snapshots")
@@ -130,15 +131,11 @@ def test_missing_directory_has_no_snapshot(tmp_path: Path) -> None:
     assert Snapshots(tmp_path / "none", RealFileSystem()).newest(1) is None
 
 
-def open_files() -> int:
-    return len(list(Path("/proc/self/fd").iterdir()))
-
-
 def test_no_file_descriptor_leaks(tmp_path: Path) -> None:
     """Otherwise each snapshot would leak a descriptor."""
     files = Snapshots(tmp_path, RealFileSystem())
-    before = open_files()
+    before = open_descriptors(tmp_path)
     for index in (10, 20):
         files.save(1, snapshot(index))
         assert index_of(files.newest(1)) == index
-    assert open_files() == before
+    assert open_descriptors(tmp_path) == before

@@ -5,7 +5,6 @@ running.
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Coroutine
 from pathlib import Path
 from types import SimpleNamespace
@@ -21,10 +20,7 @@ from gateway.api.management.jobs import Jobs
 from gateway.api.request import ApiError
 from gateway.core.role import Role
 from gateway.disk.memory_file import create_memory_file
-
-
-def open_files() -> int:
-    return len(os.listdir("/proc/self/fd"))  # noqa: PTH208 - only the count is needed
+from tests.descriptors import open_descriptors
 
 
 def run_job(folder: Path, argument: str, *, is_stopped: bool = False) -> tuple[Job, int]:
@@ -37,13 +33,13 @@ def run_job(folder: Path, argument: str, *, is_stopped: bool = False) -> tuple[J
             tasks.append(asyncio.create_task(coroutine))
 
         jobs = Jobs(folder / "jobs", clock=SystemClock(), worker=Worker("test"), launch=launch)
-        before = open_files()
+        before = open_descriptors()
         job = jobs.start("scan", "erik", [argument], files=[create_memory_file("secret")])
         if is_stopped:
             caller = SimpleNamespace(role=Role.ADMINISTRATOR)
             await jobs._cancel(SimpleNamespace(variables={"id": job.id}, caller=caller))  # type: ignore[arg-type]  # a partial fake
         await asyncio.gather(*tasks)
-        return job, open_files() - before
+        return job, len(open_descriptors() - before)
 
     return asyncio.run(work())
 

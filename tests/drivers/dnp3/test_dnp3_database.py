@@ -76,9 +76,9 @@ def test_many_small_reads_do_not_scan_every_point(group: int, indexes: tuple[int
     def cost_s(data: StaticData) -> float:
         costs = []
         for _ in range(5):
-            before = time.process_time()
+            before = time.thread_time()
             ReadResponseBuilder(request, data)
-            costs.append(time.process_time() - before)
+            costs.append(time.thread_time() - before)
         return min(costs)
 
     assert cost_s(many) < 10 * cost_s(few)

@@ -22,6 +22,7 @@ from gateway.fleet.server import routes
 from gateway.fleet.server.authority import DAY_S, Authority, parse_subject
 from gateway.fleet.server.https import Limits
 from tests.declared_limits import reaches
+from tests.descriptors import open_descriptors
 from tests.fleet.server.servers import RunningServer, anonymous_context
 from tests.peers import require
 from tests.system.waiting import LOOPBACK, until
@@ -64,8 +65,7 @@ def stalled_download(server: RunningServer, gateway: Locations) -> ssl.SSLSocket
 
 
 def open_files(folder: Path) -> list[str]:
-    targets = [os.path.realpath(link) for link in Path("/proc/self/fd").iterdir()]
-    return [target for target in targets if target.startswith(str(folder / "pieces"))]
+    return [target for _, target in open_descriptors(folder / "pieces")]
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,6 @@ import random
 import threading
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from pathlib import Path
 
 import can
 import pytest
@@ -18,6 +17,7 @@ from drivers.can.bus.adapter_readers import parse_line
 from drivers.can.bus.library import LibraryBus, open_library_bus
 from drivers.can.wire.frame import BIT_RATE_SWITCH, EXTENDED, FD, REMOTE, Frame
 from gateway.core.errors import LinkError
+from tests.descriptors import open_descriptors
 from tests.drivers.can.rig import until
 
 Scenario = Callable[[LibraryBus, list[Frame]], Awaitable[None]]
@@ -104,7 +104,7 @@ def test_unplugged_adapter_ends_the_link() -> None:
     with pytest.raises(LinkError):
         run_on_bus(scenario, interface="slcan", channel=name, settings={"sleep_after_open": 0.0})
     os.close(slave_fd)
-    assert name not in {str(path.resolve()) for path in Path("/proc/self/fd").iterdir()}
+    assert name not in {target for _, target in open_descriptors()}
 
 
 def test_silent_serial_adapter_is_reopened(monkeypatch: pytest.MonkeyPatch) -> None:

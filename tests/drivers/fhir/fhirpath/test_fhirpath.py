@@ -303,7 +303,7 @@ def test_resolve_uses_the_callback() -> None:
 
 
 def test_untrusted_patterns_do_not_backtrack() -> None:
-    started = time.process_time()
+    started = time.thread_time()
     text = "a" * 5_000 + "!"
     assert evaluate(f"'{text}'.matches('^(a+)+$')") == [False]
     assert evaluate(f"'{text}'.matches('^(a|a)*$')") == [False]
@@ -311,7 +311,7 @@ def test_untrusted_patterns_do_not_backtrack() -> None:
         assert evaluate(f"'{text}'.replaceMatches('{pattern}', '')") == [text]
     with pytest.raises(EvaluationError, match="invalid pattern"):
         evaluate("'a'.matches('(')")
-    assert time.process_time() - started < scaled_timeout(1)
+    assert time.thread_time() - started < scaled_timeout(1)
 
 
 @pytest.mark.integration
@@ -319,10 +319,10 @@ def test_untrusted_patterns_do_not_backtrack() -> None:
 def test_evaluation_steps_are_limited() -> None:
     deep: dict[str, Any] = {"resourceType": "Questionnaire"}
     deep["item"] = [{"linkId": str(number), "item": [{"linkId": "x"}] * 10} for number in range(10_000)]
-    started = time.process_time()
+    started = time.thread_time()
     with pytest.raises(UndecidableError, match="evaluation steps"):
         evaluate("item.where(%context.descendants().count() = 0)", deep)
-    assert time.process_time() - started < scaled_timeout(30)
+    assert time.thread_time() - started < scaled_timeout(30)
 
 
 def test_intersecting_large_collections_is_fast() -> None:
@@ -338,11 +338,11 @@ def test_intersecting_large_collections_is_fast() -> None:
         "Observation",
         "value.empty() or component.code.where(coding.intersect(%resource.code.coding).exists()).empty()",
     )
-    started = time.process_time()
+    started = time.thread_time()
     assert obs_7(resource, Context(resource))
     resource["component"].append({"code": {"coding": codes[4_999:]}})
     assert not obs_7(resource, Context(resource))
-    assert time.process_time() - started < scaled_timeout(2)
+    assert time.thread_time() - started < scaled_timeout(2)
 
 
 def test_choice_types_are_distinguished() -> None:

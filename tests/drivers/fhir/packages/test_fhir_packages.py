@@ -214,12 +214,12 @@ def test_decompression_bomb_is_rejected(tmp_path: Path, monkeypatch: pytest.Monk
         file.write(member.tobuf())
         for _ in range(member.size // len(zeros)):
             file.write(zeros)
-    started = time.process_time()
+    started = time.thread_time()
     with pytest.raises(
         UnreadablePackageError, match=f"the unpacked package is larger than {files.UNPACKED_MAX} bytes"
     ):
         read_package(path)
-    assert time.process_time() - started < scaled_timeout(2)
+    assert time.thread_time() - started < scaled_timeout(2)
 
 
 def test_links_and_corrupt_archives_are_rejected(tmp_path: Path) -> None:

@@ -206,11 +206,11 @@ def test_xml_specific_errors_are_reported(xml: str, line: int, place: str, found
     ],
 )
 def test_unreadable_xml_is_reported(xml: bytes, reason: str) -> None:
-    started = time.process_time()
+    started = time.thread_time()
     with pytest.raises(UnreadableResourceError) as caught:
         read_xml(xml, DEFINITIONS)
     assert str(caught.value).startswith(reason)
-    assert time.process_time() - started < scaled_timeout(1)
+    assert time.thread_time() - started < scaled_timeout(1)
 
 
 @pytest.mark.parametrize(

@@ -160,9 +160,9 @@ def test_like_operator(is_like, value, pattern):
 
 
 def test_like_pattern_cannot_take_exponential_time():
-    started = time.process_time()
+    started = time.thread_time()
     assert not like("a" * 10_000, "%a" * 400 + "b")
-    assert time.process_time() - started < 20
+    assert time.thread_time() - started < 20
 
 
 def watch(client, subscription, node=SERVER, where=None, **parameters):
