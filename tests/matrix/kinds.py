@@ -89,6 +89,7 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "gateway/fleet/service.py": (_NO_PLANT,),
     "gateway/runtime/link_components.py": ("link/boilers", "server/building"),
     "gateway/runtime/process.py": ("service/process",),
+    "gateway/runtime/pulse_store.py": (Gap("no plant has a pulse; see tests/drivers/modbus/test_pulses.py"),),
     "gateway/runtime/attached_service.py": ("service/alarms",),  # any service while it starts
     "gateway/cluster/storage/service.py": ("service/storage",),
     "gateway/cluster/storage/components.py": (
