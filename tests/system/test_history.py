@@ -143,8 +143,9 @@ def test_commands_find_the_local_gateway_and_report_unknown_tags(
     result = tool("history", f"pump/{tag}", f"pump/{tag}x")
     assert tag in result.stdout
     assert f"unknown tag 'pump/{tag}x' — did you mean 'pump/{tag}'?" in result.stderr.splitlines()
+    url = "http://{}:{}".format(*gateway.http)  # another gateway on this machine may have the default address
     assert gateway.stop()[0] == 0
-    assert "no gateway responds" in tool("explain", f"pump/{tag}").stderr
+    assert "no gateway responds" in tool("explain", f"pump/{tag}", "--url", url).stderr
 
 
 def test_stored_history_is_compacted_and_reads_the_same(
