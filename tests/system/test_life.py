@@ -261,7 +261,9 @@ def test_journal_open_failure_is_reported_in_one_line(
     assert elsewhere.wait() == 1
     assert "/proc/nowhere" in elsewhere.log
     assert "cannot open the journal" in elsewhere.log
-    assert len(elsewhere.log.splitlines()) == 1, elsewhere.log
+    state_line, *errors = elsewhere.log.splitlines()
+    assert "using a new state directory" in state_line
+    assert len(errors) == 1, elsewhere.log
 
 
 @pytest.mark.kills
