@@ -111,4 +111,6 @@ def test_invalid_pem_file_aborts_startup_with_one_line(
     assert gateway.wait() == 78
     assert "gateway.yaml:" in gateway.log
     assert "bad.pem" in gateway.log
-    assert len(gateway.log.splitlines()) == 1, gateway.log
+    state_line, *errors = gateway.log.splitlines()
+    assert "using a new state directory" in state_line
+    assert len(errors) == 1, gateway.log
