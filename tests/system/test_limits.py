@@ -65,8 +65,19 @@ def everything(plant: Plant) -> dict[str, object]:
         "press": {"driver": "opcua", "url": f"opc.tcp://{LOOPBACK}:{free_port()}"},
         "mixer": {"driver": "s7", "host": f"{LOOPBACK}:{free_port()}"},
         "board": {"driver": "rtos", "host": f"{LOOPBACK}:{free_port()}"},
+        "line": {"driver": "logix", "host": f"{LOOPBACK}:{free_port()}"},
+        "sensors": {"driver": "mqtt", "url": f"mqtt://{LOOPBACK}:{free_port()}"},
+        "hvac": {"driver": "bacnet", "listen": f"{LOOPBACK}:{free_port()}"},
     }
     config["devices"] |= {
+        "filler": {"link": "line", "tags": {"speed": {"at": "Speed", "type": "DINT"}}},
+        "room": {"link": "sensors", "topic": "rooms/+", "tags": {"temperature": {"at": "temperature"}}},
+        "ahu": {
+            "link": "hvac",
+            "instance": 1001,
+            "address": f"{LOOPBACK}:{free_port()}",
+            "tags": {"supply": {"at": "AI:1"}},
+        },
         "bay-1": {"link": "bay", "common_address": 1, "tags": {"open": {"at": 101, "type": "single"}}},
         "reservoir-1": {"link": "reservoir", "remote": 21, "tags": {"level": {"at": "ai:0"}}},
         "engine": {

@@ -231,7 +231,9 @@ def test_a_station_is_interrogated_for_a_record(driver, press, make_gateway):
     gateway.start()
     until(lambda: gateway.points()["press/count"]["value"] == 0, "the trigger")
     for count, force in ((1, 0), (2, 0), (3, 7)):
-        press.client.write_registers(0, [count, 0, 0, force])
+        press.client.write_registers(3, [force])  # first, because the station reads it in another scan
+        until(lambda force=force: station.points()["press/force"]["value"] == force, "the station's value")
+        press.client.write_registers(0, [count])
         until(lambda count=count: status(gateway)["stored_total"] == count, "the record")
     assert status(gateway)["problem"] == ""
     assert [record.batch.values for record in dump_journal(gateway.state)] == [(0,), (0,), (7,)]
