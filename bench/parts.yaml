@@ -89,6 +89,11 @@ DICOM:
       sources: {ct: {driver: dicom, listen: "127.0.0.1:11112", title: GATEWAY, callers: {CT1: [127.0.0.1]}}}
       destinations: {pacs: {driver: dicom, host: "127.0.0.1:11113", title: PACS}}
       routes: [{from: ct, to: pacs}]
+tags without a device:
+  beside: MQTT
+  adds:
+    links: {memory: {driver: memory}}
+    devices: {stored: {link: memory, tags: {limit: {type: float, write: {}}}}}
 
 # More uplinks, and servers without a client
 DICOMweb server:

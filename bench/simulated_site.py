@@ -24,7 +24,7 @@ from gateway.features.demo.whole_plant.run import IMAGE_EVERY_NS, MESSAGE_EVERY_
 from gateway.features.demo.whole_plant.simulators import simulators_of
 from gateway.pipeline.plan.kinds import kinds
 
-WITHOUT_PEER = frozenset({"uplink", "folder", "dicomweb"})
+WITHOUT_PEER = frozenset({"uplink", "folder", "dicomweb", "memory"})
 
 
 class DocumentCount:
@@ -46,7 +46,9 @@ class DocumentCount:
 
 
 def simulated_part(site: Site) -> Site:
-    """Return the site without the document sources and destinations that have no simulated peer."""
+    """Return the site without the links, document sources and destinations that have no simulated peer."""
+    links = {name: link for name, link in site.links.items() if link.driver not in WITHOUT_PEER}
+    site = replace(site, links=links)
     if (documents := site.section(DocumentsSpec)) is None:
         return site
     sources = {name: end for name, end in documents.sources.items() if end.driver not in WITHOUT_PEER}

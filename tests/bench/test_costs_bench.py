@@ -25,7 +25,8 @@ def test_parts_cover_every_driver_and_service(tmp_path):
     assert {"modbus", "dicom"} < simulators_of(simulated_part(site)).keys()  # raises if one is missing
     compiled = compile_site(site)
     missing = [kind.name for kind in service_kinds() if kind.section(compiled) is None]
-    assert missing == ["cache"]  # measured separately, because a cluster member has no cache
+    # `mappings` only reports configuration errors. A cluster member has no cache: it is measured alone.
+    assert missing == ["mappings", "cache"]
 
 
 @pytest.mark.kills

@@ -23,7 +23,7 @@ def test_a_message_that_raises_is_acknowledged_once(
         raise RecursionError
 
     acknowledged: list[int] = []
-    commands = SimpleNamespace(offline_reason=None, command=None, refuse=None, flooded=None)
+    commands = SimpleNamespace(offline_reason=None, command=None, execute=None, refuse=None, flooded=None)
     handler = TopicDiverter(commands, on_message, {"alarms"}, ())
     message = CommandMessage(
         uplink="cloud", topic="alarms", payload=b"", arrival=Arrival(),
