@@ -40,12 +40,18 @@ def test_server_reports_a_full_listener(tmp_path: Path) -> None:
         until(lambda: warning in server.view().troubles, "the server reports it")
 
 
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((LOOPBACK, port)) == 0
+
+
 @pytest.mark.integration
 def test_agent_reports_a_full_listener(tmp_path: Path) -> None:
     port = free_port()
     with closing(RunningServer(tmp_path)) as server, ExitStack() as links:
         gateway = paired_gateway(server, "pump-7", share=ShareSettings(listen=Address(LOOPBACK, port)))
         links.enter_context(gateway.running())
+        until(lambda: is_listening(port), "the agent opens its listener")
         for _ in range(sharing.CONNECTIONS_MAX + 20):
             links.enter_context(socket.create_connection((LOOPBACK, port)))
         until(
