@@ -413,7 +413,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         return ReadBack(
             watches=target.readings.watches,
             column=target.shown_in,
-            expected=target.as_sent(value),
+            expected=target.round_value(value),
             within_ns=target.read_back_ns,
             ask=_no_read_request,
             least=target.least,

@@ -30,18 +30,8 @@ class Writable(msgspec.Struct, frozen=True, eq=False):
     steps: tuple[float, float]  # scale and offset with which the value is encoded
     least: float  # read-back tolerance: half the resolution of the signal that reports it
 
-    def as_sent(self, value: Value) -> Value:
-        """Return `value` rounded to the nearest value that its signal can encode."""
-        scale, offset = self.steps
-        if not scale or not isinstance(value, int | float):
-            return value
-        if isinstance(value, int) and isinstance(scale, int) and isinstance(offset, int):
-            # a float would lose precision for 64-bit values
-            return round(Fraction(value - offset, scale)) * scale + offset
-        return round((value - offset) / scale) * scale + offset
-
     def round_value(self, value: Value) -> Value:
-        """Like `as_sent`, but in decimal arithmetic, as the signal is encoded: three steps of 0.1 are 0.3."""
+        """Round `value` as its signal encodes it, in decimal arithmetic: three steps of 0.1 are 0.3."""
         if not self.steps[0] or isinstance(value, bool) or not isinstance(value, int | float):
             return value
         scale, offset, exact = (Fraction(str(number)) for number in (*self.steps, value))

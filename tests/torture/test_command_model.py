@@ -45,7 +45,7 @@ DESIRED = "desired"  # in place of an outcome, for bridges and shadows
 
 @dataclass(eq=False)
 class Wish:
-    """One value that a sender asked for, and what became of it according to the gateway."""
+    """A value that a sender requested, with the outcome that the gateway reported."""
 
     sender: str
     device: str
