@@ -33,6 +33,10 @@ MECHANISMS = {
         "gateway/disk/filesystem.py",  # the equivalent for code that tests run on a simulated disk
         LAUNCHER,
     ),
+    r"\.dated_ns\b": (
+        "gateway/core/batch.py",  # `Batch.time_ns`
+        "gateway/pipeline/journal/boots.py",  # sets it
+    ),
     # portable builds of Python lack these three
     r"os\.posix_spawn": ("gateway/aio/children.py",),
     r"memfd_create": ("gateway/disk/memory_file.py",),
@@ -56,3 +60,18 @@ def test_only_the_shared_module_implements_the_mechanism(pattern: str) -> None:
     allowed = MECHANISMS[pattern]
     users = {name for name, text in sources().items() if re.search(pattern, text)}
     assert users == set(allowed), f"use {allowed[0]}, or list the exception with its reason"
+
+
+def test_no_encoder_dates_a_value_with_the_uncorrected_time_of_arrival() -> None:
+    encoders = ("drivers/", "gateway/uplink/", "gateway/client/", "gateway/pipeline/translate/")
+    uses = {
+        name: count
+        for name, text in sources().items()
+        if name.startswith(encoders) and (count := len(re.findall(r"batch\S*\.received_ns", text)))
+    }
+    assert uses == {
+        "gateway/client/simulate/stations.py": 2,  # a simulated device
+        "gateway/pipeline/translate/fields.py": 2,  # the field `received`
+        "gateway/uplink/postgres/stamps.py": 1,  # finds a row that was written before the correction
+        "gateway/uplink/postgres/wide_rows.py": 1,  # a key that must not change with the correction
+    }, "use `Batch.time_ns`"

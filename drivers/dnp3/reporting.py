@@ -278,18 +278,17 @@ class Reporter:
         times, quality = batch.source_time_ns, batch.time_quality
         source_ns = times[row] if isinstance(times, tuple) else times
         time_quality = quality[row] if isinstance(quality, tuple) else quality
-        if source_ns is not None:
-            return time_ms(source_ns), time_quality
-        if batch.dated_ns is not None:
-            return time_ms(batch.dated_ns), time_quality
+        time_ns = batch.time_ns(source_ns)
+        if source_ns is not None or time_quality & q.DATED_LATER:
+            return time_ms(time_ns), time_quality
         if self.masters_time is not None and time_quality & q.CLOCK_NOT_SYNCHRONISED:
-            corrected = self.masters_time.to_master_time(batch.received_ns, batch.monotonic_ns)
+            corrected = self.masters_time.to_master_time(time_ns, batch.monotonic_ns)
             if corrected is not None:
                 return time_ms(corrected), q.GOOD
         quality = (
             time_quality if batch.kind is not Kind.EVENT else q.worst(time_quality, _RECEIVE_TIME_QUALITY)
         )
-        return time_ms(batch.received_ns), quality
+        return time_ms(time_ns), quality
 
 
 _RECEIVE_TIME_QUALITY: Final = q.UNCERTAIN | q.SUBSTITUTED

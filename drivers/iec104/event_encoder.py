@@ -227,7 +227,7 @@ class _TimeTags:
         self._times = batch.source_time_ns
         self._quality = batch.time_quality
         self._zone = zone
-        self._own_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
+        self._time_ns = batch.time_ns
         self._own_mark: Quality = q.UNCERTAIN | q.SUBSTITUTED if batch.kind is Kind.EVENT else q.GOOD
         self.is_uniform: Final = not isinstance(self._times, tuple) and not isinstance(self._quality, tuple)
         self._cached = b""
@@ -239,8 +239,8 @@ class _TimeTags:
         time_ns = self._times[row] if isinstance(self._times, tuple) else self._times
         quality = self._quality[row] if isinstance(self._quality, tuple) else self._quality
         if time_ns is None:
-            time_ns, quality = self._own_ns, q.worst(quality, self._own_mark)
-        self._cached = time_tag(self._zone, time_ns, quality)
+            quality = q.worst(quality, self._own_mark)
+        self._cached = time_tag(self._zone, self._time_ns(time_ns), quality)
         return self._cached
 
 

@@ -67,6 +67,16 @@ class Batch(msgspec.Struct, kw_only=True, gc=False):
     is_late: bool = False  # `Cause.HISTORY`, but new events: alarms and calculated tags must see them
     is_retained: bool = False  # a stored copy, which confirms nothing: it never gets the time of its arrival
 
+    def time_ns(self, source_ns: Times = None) -> int:
+        """Return the time of a value whose source time is `source_ns`. Every encoder gets its times here.
+
+        Without a single source time, this is the gateway's: the time of arrival, corrected if the clock was
+        synchronised later.
+        """
+        if isinstance(source_ns, int):
+            return source_ns
+        return self.received_ns if self.dated_ns is None else self.dated_ns
+
     def by_read_time(self) -> list[tuple[int, list[int]]]:
         """Group the rows by `read_ns`: (time, rows), oldest first."""
         assert self.read_ns is not None

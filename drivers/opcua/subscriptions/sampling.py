@@ -321,7 +321,7 @@ class _Group:
         if changed:
             times, unfiltered = batch.source_time_ns, self._unfiltered
             encoded = encoded_readings(
-                self._kinds, changed, values, quality, times, batch.received_ns, times=self._times
+                self._kinds, changed, values, quality, times, batch.time_ns(), times=self._times
             )
             for column, octets in zip(changed, encoded, strict=True):
                 for item in unfiltered[column]:
@@ -377,7 +377,7 @@ class _Group:
             batch.values[row],
             _row_value(batch.quality, row),
             _row_value(batch.source_time_ns, row),
-            batch.received_ns,
+            batch.time_ns(),
         )
         for item in self._sample_consumers[column]:
             item.take(value)
@@ -394,7 +394,7 @@ class _Group:
         assert kind is not None  # hidden columns cannot be monitored
         quality, source_ns = _row_value(batch.quality, row), _row_value(batch.source_time_ns, row)
         return encoded_reading(
-            kind, batch.values[row], quality, source_ns, batch.received_ns, times=self._times
+            kind, batch.values[row], quality, source_ns, batch.time_ns(), times=self._times
         )
 
 

@@ -156,7 +156,7 @@ def from_record(record: Record) -> StoredDocument:
     columns = dict(zip(index, batch.values, strict=True))
     data, digest = columns["data"], str(columns["digest"])
     translations = str(columns.get("translations") or "")
-    received_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
+    received_ns = batch.time_ns()
     return StoredDocument(
         position=record.position,
         document=Document(

@@ -432,7 +432,7 @@ class Outbox:
         self._chunk.popleft()
         if self.stored is not None and record.position <= self.stored.end:
             self.stored.records -= 1
-            self.stored.oldest_ns = record.batch.dated_ns or record.batch.received_ns
+            self.stored.oldest_ns = record.batch.time_ns()
         after, hole.after = hole.after, record.position
         if record.position == hole.upto:
             self._close(hole)

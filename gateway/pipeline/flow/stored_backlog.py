@@ -85,7 +85,7 @@ class BacklogCount:
             reader.close()
         self.records += len(batches)
         if batches and self.oldest_ns is None:
-            self.oldest_ns = batches[0].dated_ns or batches[0].received_ns
+            self.oldest_ns = batches[0].time_ns()
         if reader.is_at_end or reader.position >= upto:
             self._left.pop()
         return bool(self._left)

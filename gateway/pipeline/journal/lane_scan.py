@@ -300,7 +300,7 @@ def samples(batch: Batch, pick: SelectedColumns) -> list[Sample]:
             rows = [(row, row, point) for row, _, point in rows]
     values, quality, source = batch.values, batch.quality, batch.source_time_ns
     time_quality, missing = batch.time_quality, batch.missing
-    received_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
+    received_ns = batch.time_ns()
     picked: list[Sample] = []
     for row, order, point in rows:
         time_ns = source[row] if isinstance(source, tuple) else source
@@ -308,7 +308,7 @@ def samples(batch: Batch, pick: SelectedColumns) -> list[Sample]:
             Sample(
                 key=(batch.epoch, batch.seq, order),
                 point=point,
-                time_ns=received_ns if time_ns is None else time_ns,
+                time_ns=batch.time_ns(time_ns),
                 is_device_time=time_ns is not None,
                 received_ns=received_ns,
                 monotonic_ns=batch.monotonic_ns,

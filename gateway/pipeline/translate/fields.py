@@ -89,11 +89,9 @@ class Template:
         time_quality = batch.time_quality
         write = self._encode
         is_gateway_time = time_ns is None
-        if not isinstance(time_ns, int):
-            time_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
         slot_values: tuple[bytes, ...] = (
             quality,
-            write(self._write_time(time_ns)),
+            write(self._write_time(batch.time_ns(time_ns))),
             _origin_text(write, is_gateway_time, time_quality) if time_quality.__class__ is int else b"",
             write(batch.seq),
             write(batch.epoch),
@@ -134,11 +132,6 @@ def is_uniform(batch: Batch, *, tells_time_quality: bool) -> bool:
     )
 
 
-def gateway_time_ns(batch: Batch) -> int:
-    """Return the receive time of a batch, or the corrected time if it was dated later."""
-    return batch.received_ns if batch.dated_ns is None else batch.dated_ns
-
-
 def picker(indices: tuple[int, ...] | None) -> Callable[[tuple[Any, ...]], tuple[Any, ...]]:
     """Return a function that picks the items at the given indices, always as a tuple. None picks all."""
     if indices is None:
@@ -173,10 +166,10 @@ class Rows:
 
     __slots__ = (
         "_batch_values",
-        "gateway_time_ns",
         "missing",
         "points",
         "qualities",
+        "time_ns",
         "time_qualities",
         "times_ns",
         "values",
@@ -202,7 +195,7 @@ class Rows:
         self.times_ns: Final[list[int | None]] = _chosen(batch.source_time_ns, rows)
         self.time_qualities: Final[list[Quality]] = _chosen(batch.time_quality, rows)
         self.missing: Final[list[int]] = _chosen(batch.missing, rows)
-        self.gateway_time_ns: Final = gateway_time_ns(batch)
+        self.time_ns: Final = batch.time_ns
         self.write_time: Final = write_time
         self._batch_values: dict[Source, Value] = {
             Source.RECEIVED: write_time(batch.received_ns),
@@ -225,7 +218,7 @@ class Rows:
         if source is Source.QUALITY:
             return [quality_text(quality) for quality in self.qualities]
         if source is Source.TIME:
-            return [self.write_time(self.gateway_time_ns if time is None else time) for time in self.times_ns]
+            return [self.write_time(self.time_ns(time)) for time in self.times_ns]
         if source is Source.TIME_ORIGIN:
             pairs = zip(self.times_ns, self.time_qualities, strict=True)
             return [origin(time, quality) for time, quality in pairs]

@@ -17,7 +17,6 @@ from gateway.pipeline.translate.fields import (
     Row,
     Rows,
     columns_of,
-    gateway_time_ns,
     is_uniform,
     origin,
     rows_of,
@@ -109,9 +108,7 @@ class InfluxPlan:
         """Return one message per value, for a batch with a single timestamp."""
         time_ns, time_quality = batch.source_time_ns, batch.time_quality
         time_origin = origin(time_ns, time_quality) if isinstance(time_quality, int) else ""
-        timestamp = (
-            f" {self._write_time(time_ns if isinstance(time_ns, int) else gateway_time_ns(batch))}".encode()
-        )
+        timestamp = f" {self._write_time(batch.time_ns(time_ns))}".encode()
         ends: dict[tuple[Quality, bool], tuple[bytes, bytes, bytes]] = {}
         quality = batch.quality
         qualities = quality if isinstance(quality, tuple) else repeat(quality)
@@ -170,7 +167,7 @@ class InfluxPlan:
         if self._origin_index is not None:
             time_origin = origin(time_ns, batch.time_quality) if isinstance(batch.time_quality, int) else ""
             encoded.insert(0 if self._origin_index < 0 else len(encoded), time_origin.encode())
-        timestamp = self._write_time(time_ns if isinstance(time_ns, int) else gateway_time_ns(batch))
+        timestamp = self._write_time(batch.time_ns(time_ns))
         return template % (*encoded, timestamp)
 
     def _make_shape(self, columns: tuple[int, ...] | None) -> Shape:
@@ -221,7 +218,7 @@ class InfluxPlan:
         for name in self._quality_tags:
             head += b"," + influx.key(name) + b"=" + influx.key(quality_text(samples[0][1]))
         time_ns = row_data.times_ns[0]
-        timestamp = self._write_time(row_data.gateway_time_ns if time_ns is None else time_ns)
+        timestamp = self._write_time(row_data.time_ns(time_ns))
         return head + b" " + b",".join(parts) + f" {timestamp}".encode()
 
     def _field_values(self, row_data: Rows, samples: list[tuple[Any, int]], source: Source) -> list[Any]:

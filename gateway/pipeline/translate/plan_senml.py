@@ -13,7 +13,7 @@ from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
 from gateway.pipeline.translate import senml
 from gateway.pipeline.translate.errors import RuleError
-from gateway.pipeline.translate.fields import Row, Rows, gateway_time_ns, is_uniform, origin, rows_of
+from gateway.pipeline.translate.fields import Row, Rows, is_uniform, origin, rows_of
 from gateway.pipeline.translate.numbers import NumberEncoder
 from gateway.pipeline.translate.payload import Format, Source, TimeUnit, encode, quality_text
 from gateway.pipeline.translate.plan_influx import SHAPES_MAX
@@ -122,7 +122,7 @@ class SenmlPlan:
             values = tuple(values[index] for index in rows)
         encoded = texts.format_all(values) if values else None
         time_ns, time_quality = batch.source_time_ns, batch.time_quality
-        time = self._write_time(time_ns if isinstance(time_ns, int) else gateway_time_ns(batch))
+        time = self._write_time(batch.time_ns(time_ns))
         if encoded is None or time is None or not isinstance(time_quality, int):
             return None
         time_origin = (origin(time_ns, time_quality).encode(),) if self._origin else ()

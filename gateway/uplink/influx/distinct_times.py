@@ -9,7 +9,6 @@ import msgspec
 
 from gateway.core.batch import Batch, Kind
 from gateway.core.quality import SPAN_START
-from gateway.pipeline.translate.fields import gateway_time_ns
 
 _EVENT: Final = Kind.EVENT  # in Python 3.11, looking up a member of an enum is slow
 
@@ -40,11 +39,8 @@ class DistinctTimes:
         source_ns, is_event = batch.source_time_ns, batch.kind is _EVENT
         if source_ns is None and not is_event:
             return batch  # each scan has a time of its own
-        key, time_ns = (
-            (stream, batch.layout.device),
-            gateway_time_ns(batch) if source_ns is None else source_ns,
-        )
-        common_ns = time_ns if is_event and isinstance(time_ns, int) else None
+        key = stream, batch.layout.device
+        common_ns = batch.time_ns(source_ns) if is_event and not isinstance(source_ns, tuple) else None
         if (unmoved := self._unmoved.get(key)) is not None:
             last, last_ns = unmoved
             is_same_tags = last.layout is batch.layout and last.columns == batch.columns
@@ -60,12 +56,12 @@ class DistinctTimes:
         return result
 
     def _separate_rows(self, stream: str, batch: Batch) -> Batch:
-        received_ns, is_event = gateway_time_ns(batch), batch.kind is Kind.EVENT
+        is_event = batch.kind is Kind.EVENT
         times: list[int | None] = []
         moved: list[int] = []  # rows that were moved from the gateway's time
         is_changed = False
         for row, (point, value, quality, source_ns) in enumerate(batch.rows()):
-            time_ns = received_ns if source_ns is None else source_ns
+            time_ns = batch.time_ns(source_ns)
             series = stream, point.device, point.tag
             offset_ns = self.offset_ns(series, time_ns, (value, quality), is_event=is_event)
             times.append(time_ns + offset_ns if offset_ns else source_ns)

@@ -85,7 +85,7 @@ class InfluxSink(PostingSink[Lines]):
         """Return one row with all lines of the record."""
         if record.rule is None:
             convert = partial(
-                alarm_line, gateway=self._gateway, received_ns=record.batch.received_ns, times=self._times
+                alarm_line, gateway=self._gateway, received_ns=record.batch.time_ns(), times=self._times
             )
             return [_row(topic, convert(topic, payload)) for topic, payload in record.messages()]
         record.batch = self._times.separate(record.stream, record.batch)

@@ -9,7 +9,6 @@ from typing import NamedTuple
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, DATED_LATER, SPAN_START, Quality
 from gateway.pipeline.flow.batch_rows import expand_column
-from gateway.pipeline.translate.fields import gateway_time_ns
 
 
 class Stamp(NamedTuple):
@@ -61,12 +60,12 @@ def _count_earlier(columns: Iterable[int]) -> Iterable[int]:
 def _stamp(
     batch: Batch, source_ns: int | None, quality: Quality, time_quality: Quality, missing: int, repeat: int
 ) -> Stamp:
-    time_ns = gateway_time_ns(batch) if source_ns is None else source_ns
+    time_ns = batch.time_ns(source_ns)
     is_device_time = source_ns is not None and not time_quality & SPAN_START
     uncorrected_us = None
     if not is_device_time and time_quality & (CLOCK_NOT_SYNCHRONISED | DATED_LATER):
         is_corrected = source_ns is None or time_quality & DATED_LATER
-        correction_ns = gateway_time_ns(batch) - batch.received_ns if is_corrected else 0
+        correction_ns = batch.time_ns() - batch.received_ns if is_corrected else 0
         uncorrected_us = (time_ns - correction_ns) // 1000
     return Stamp(
         time_ns // 1000,

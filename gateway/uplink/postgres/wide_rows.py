@@ -14,7 +14,6 @@ from gateway.core import quality
 from gateway.core.batch import Batch, Cause
 from gateway.core.formatting import first_few
 from gateway.pipeline.flow.batch_rows import columns_of
-from gateway.pipeline.translate.fields import gateway_time_ns
 from gateway.pipeline.translate.payload import DEVICE_TIME, gateway_origin
 from gateway.uplink.batching.sink import NotReadyError
 from gateway.uplink.postgres.database import Database
@@ -86,7 +85,7 @@ def _context(batch: Batch, stamps: list[Stamp]) -> dict[str, Any]:
         time_us = first.time_us
         origin = DEVICE_TIME if first.is_device_time else gateway_origin(first.time_quality)
     else:  # the values of a scan may carry the times of their last changes
-        time_us = gateway_time_ns(batch) // 1000
+        time_us = batch.time_ns() // 1000
         qualities = [stamp.time_quality for stamp in stamps if not stamp.is_device_time]
         origin = gateway_origin(functools.reduce(quality.worst, qualities, quality.GOOD))
     return {

@@ -38,7 +38,7 @@ Deaths: TypeAlias = dict[str, Position]
 
 class _SavedRecords(msgspec.Struct):
     layouts: list[bytes]
-    records: list[tuple[Position, str, int, bytes]]  # position, stream, time of arrival, encoded batch
+    records: list[tuple[Position, str, int, bytes]]  # position, stream, gateway's time, encoded batch
 
 
 class DeadDeviceStore:
@@ -132,7 +132,7 @@ def encode_records(records: Mapping[Key, Batch]) -> bytes:
     rows = []
     for (position, stream), batch in records.items():
         layout_id = numbers.setdefault(batch.layout, len(numbers)).to_bytes(LAYOUT_ID_BYTES, "little")
-        rows.append((position, stream, batch.received_ns, encode_batch(batch, layout_id)))
+        rows.append((position, stream, batch.time_ns(), encode_batch(batch, layout_id)))
     return msgspec.msgpack.encode(_SavedRecords([layout_content(layout) for layout in numbers], rows))
 
 

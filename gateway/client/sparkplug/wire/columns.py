@@ -305,7 +305,7 @@ def _time_of(source_ns: int | None, received_ns: int, clock: Quality) -> tuple[i
 
 def _stamps(batch: Batch, flag: bytes) -> Iterator[_Stamp]:
     """Return an iterator over the encoded timestamp of each value in a batch."""
-    times, clocks, received_ns = batch.source_time_ns, batch.time_quality, batch.received_ns
+    times, clocks, received_ns = batch.source_time_ns, batch.time_quality, batch.time_ns()
     if not isinstance(times, tuple) and not isinstance(clocks, tuple):
         return repeat(_Stamp.at(*_time_of(times, received_ns, clocks), flag))
     sources = times if isinstance(times, tuple) else repeat(times)
