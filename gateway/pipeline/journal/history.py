@@ -24,9 +24,7 @@ class RecoveredState:
         self.stream_names: dict[int, str] = {}
         self.boots: tuple[Boot, ...] = ()
         self.unreadable = 0  # control records with a valid checksum that cannot be decoded
-        self._boot_id = ""
-        self._monotonic_ns = 0
-        self._elapsed_ns = 0
+        self.elapsed_ns = 0  # the last recorded running time, from which the next run continues
 
     def visit(self, segment: Segment, entry: Entry) -> None:
         """Process the next record."""
@@ -48,11 +46,9 @@ class RecoveredState:
         if entry.type == RecordType.CURSORS:
             self.cursors = codec.decode_cursors(entry.body)
             self.cursors_at = entry.position
-            self._time(self.cursors.elapsed_ns, self.cursors.monotonic_ns)
+            self.elapsed_ns = max(self.elapsed_ns, self.cursors.elapsed_ns)
         elif entry.type == RecordType.EPOCH:
-            epoch_record = codec.decode_epoch(entry.body)
-            self._boot_id = epoch_record.boot_id
-            self._time(epoch_record.elapsed_ns, epoch_record.monotonic_ns)
+            self.elapsed_ns = max(self.elapsed_ns, codec.decode_epoch(entry.body).elapsed_ns)
         elif entry.type == RecordType.BOOTS:
             self.boots = codec.decode_boots(entry.body).boots
         elif entry.type == RecordType.STREAM:
@@ -67,21 +63,7 @@ class RecoveredState:
         self.stream_names = older.stream_names | self.stream_names
         self.unreadable += older.unreadable
         self.epoch_max = max(self.epoch_max, older.epoch_max)
-        if not self._boot_id:
-            self._boot_id, self._monotonic_ns = older._boot_id, older._monotonic_ns
-            self._elapsed_ns = older._elapsed_ns
-
-    def _time(self, elapsed_ns: int, monotonic_ns: int) -> None:
-        self._elapsed_ns = max(self._elapsed_ns, elapsed_ns)
-        self._monotonic_ns = monotonic_ns
-
-    def elapsed_ns(self, *, boot_id: str, monotonic_ns: int) -> int:
-        """Return the journal's current running time.
-
-        Time with the machine off is excluded, so no data expires by mistake.
-        """
-        since = monotonic_ns - self._monotonic_ns if boot_id == self._boot_id else 0
-        return self._elapsed_ns + max(0, since)
+        self.elapsed_ns = max(self.elapsed_ns, older.elapsed_ns)
 
     def stream_counts(self, segment: Segment) -> dict[str, int]:
         """Return a segment's record count for each stream, from its scan or its footer."""

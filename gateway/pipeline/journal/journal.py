@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.config.permissions import describe_os_error
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
@@ -52,11 +53,6 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True):
     def damage(self) -> list[Damage]:
         """All corrupt ranges found so far. Readers may find more in segments that have not been read yet."""
         return [damage for lane in self.lanes for damage in lane.damage]
-
-
-def system_boot_id() -> str:
-    """Return the Linux boot ID, which changes with every boot."""
-    return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 
 
 class Journal:
@@ -105,7 +101,7 @@ class Journal:
         self._layouts = Layouts()
         self._lock_file: File | None = None
         self._settings = settings or JournalSettings()
-        self._boot_id = system_boot_id() if boot_id is None else boot_id
+        self._boot_id = current_environment().boot_id() if boot_id is None else boot_id
         self._boots = Boots()
         self._jobs = Jobs(writing, notify)
         self._lanes = {
@@ -151,14 +147,13 @@ class Journal:
             self._unlock()
             raise
         self._boots.start_epoch(self._boot_id, self.epoch)
-        monotonic_ns = self._clock.monotonic_ns()
-        elapsed_ns = max((lane.elapsed_at_start_ns(monotonic_ns) for lane in self._each_lane), default=0)
+        elapsed_ns = max((lane.elapsed_at_start_ns() for lane in self._each_lane), default=0)
         for lane, recovery in zip(self._each_lane, recoveries, strict=True):
             for damage in recovery.damage:
                 self._report(lane.priority.name, damage)
             lane.start_epoch(self.epoch, elapsed_ns=elapsed_ns)
             if self._writing is WriteMode.THREAD:
-                lane.log.start()
+                lane.log.start(current_environment().writer_thread())
         messages = [message for recovery in recoveries for message in _recovery_messages(recovery)]
         if file_epoch < log_epoch:
             messages.append(

@@ -10,6 +10,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, InvariantError
@@ -83,6 +84,7 @@ class Lane:
             settings=settings.log(),
             notify=notify,
             wall_ns=clock.wall_ns,
+            salt=current_environment().salt,
         )
         self.log.writer.on_saving = self._on_packing_gain
         self._totals = SegmentTotals(self.log)
@@ -195,14 +197,12 @@ class Lane:
         lasts = [max(segment.last[0], segment.after[0]) for segment in self.log.segments()]
         return max([self._recovered_state.epoch_max, *lasts])
 
-    def elapsed_at_start_ns(self, monotonic_ns: int) -> int:
+    def elapsed_at_start_ns(self) -> int:
         """Return the journal's running time at startup, according to this lane."""
         sealed_ns = [
             metadata.elapsed_ns for segment in self.log.segments() if (metadata := segment_metadata(segment))
         ]
-        return max(
-            [self._recovered_state.elapsed_ns(boot_id=self._boot_id, monotonic_ns=monotonic_ns), *sealed_ns]
-        )
+        return max([self._recovered_state.elapsed_ns, *sealed_ns])
 
     def start_epoch(self, epoch: int, *, elapsed_ns: int) -> None:
         """Start an epoch; `elapsed_ns` is the running time now. The journal has made `epoch` durable."""

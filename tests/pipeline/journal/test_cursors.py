@@ -217,10 +217,8 @@ def test_age_uses_running_time_and_wall_clock_steps_delete_nothing() -> None:
     assert bench.journal.stats().lanes[0].cursors[0].dropped_records == 10
 
 
-@pytest.mark.parametrize(("boot", "everything_kept"), [("boot-1", False), ("boot-2", True)])
-def test_downtime_counts_as_age_within_a_boot_but_not_across_a_reboot(
-    boot: str, everything_kept: bool
-) -> None:
+@pytest.mark.parametrize("boot", ["boot-1", "boot-2"])
+def test_downtime_does_not_count_as_age(boot: str) -> None:
     bench = Bench(FaultyFileSystem())
     bench.cursor(keep_ns=100 * SECOND_NS)
     bench.put(100)
@@ -229,9 +227,7 @@ def test_downtime_counts_as_age_within_a_boot_but_not_across_a_reboot(
     second_run = Bench(bench.disk, clock=clock, boot_id=boot)
     cursor = second_run.cursor(keep_ns=100 * SECOND_NS)
     backlog = numbers(second_run.backlog(cursor))
-    assert backlog == positions_up_to(1, 100)[-len(backlog) :]
-    assert (len(backlog) == 100) is everything_kept
-    assert len(backlog) > 0  # a last segment without a footer is treated as recent
+    assert backlog == positions_up_to(1, 100)
     clock.now_ns += 101 * SECOND_NS
     second_run.journal.maintain()
     assert second_run.backlog(cursor) == []

@@ -103,6 +103,16 @@ def test_clock_steps_and_downtime_delete_nothing() -> None:
     assert restarted.oldest() > 1
 
 
+def test_a_stop_longer_than_keep_without_a_reboot_deletes_nothing() -> None:
+    bench = HistoryBench(FaultyFileSystem(), keep_ns=100 * SECOND_NS, max_bytes=1 << 30)
+    bench.run_for(50)
+    bench.journal.close()
+    bench.clock.now_ns += DAY_NS
+    restarted = HistoryBench(bench.disk, keep_ns=100 * SECOND_NS, max_bytes=1 << 30, clock=bench.clock)
+    restarted.run_for(5)
+    assert restarted.oldest() == 1
+
+
 @reaches("gateway.config.journal.HistorySection.max_bytes")
 def test_history_stays_within_max_bytes() -> None:
     disk = FaultyFileSystem()
