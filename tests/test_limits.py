@@ -68,7 +68,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.client.mqtt.wire.session.ClientSession.refusals": "the same queue",
     "gateway.features.alarms.alarm.ChangeWindow._samples": "SAMPLES_MAX for each rate alarm",
     "gateway.features.alarms.flood.FloodCounter._steps": "ten-second buckets covering ten minutes",
-    "gateway.aio.detached_worker.DetachedWorker._calls": "its owner waits for each call",
+    "gateway.aio.thread_queue.DaemonQueue._calls": "its owner waits for each call",
     "gateway.features.documents.transfer_audit.AuditTrail._waiting": (
         "WAITING_MAX, then further records are only counted"
     ),

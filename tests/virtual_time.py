@@ -30,6 +30,7 @@ from functools import partial
 from typing import Any, TypeVar, TypeVarTuple
 
 from gateway.aio import threads
+from gateway.aio.environment import JobQueue
 from tests.timeouts import Deadline, slowness
 
 T = TypeVar("T")
@@ -136,7 +137,88 @@ class _JumpingSelector(selectors.BaseSelector):
                 return ready
 
 
-class VirtualLoop(asyncio.SelectorEventLoop):
+class NetworkLoop(asyncio.BaseEventLoop):
+    """A loop that rejects real I/O. With a `network`, its sockets and signals are simulated."""
+
+    network: Any = None  # a `tests.simulation.gateway.network.Network`
+    _outside = Outside.NOTHING
+
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args)
+        self.signal_handlers: dict[int, Callable[[], object]] = {}
+
+    def add_signal_handler(self, sig: int, callback: Any, *args: Any) -> None:
+        if self.network is None:
+            super().add_signal_handler(sig, callback, *args)
+        else:
+            self.signal_handlers[sig] = partial(callback, *args)
+
+    def add_reader(self, fd: Any, callback: Any, *args: Any) -> None:
+        if hasattr(fd, "watch"):  # a simulated socket
+            fd.watch(partial(callback, *args))
+        else:
+            super().add_reader(fd, callback, *args)
+
+    def remove_reader(self, fd: Any) -> Any:
+        return fd.watch(None) if hasattr(fd, "watch") else super().remove_reader(fd)
+
+    async def connect_accepted_socket(self, *args: Any, **kwargs: Any) -> Any:
+        return await (self.network or super()).connect_accepted_socket(*args, **kwargs)
+
+    def _reject_real_io(self, verb: str) -> None:
+        if self._outside is Outside.NOTHING:
+            raise RealIoError(
+                f"loop.{verb} in virtual time: use a memory link, or run(..., outside=Outside.SOCKETS)"
+            )
+
+    async def getaddrinfo(self, *args: Any, **kwargs: Any) -> Any:
+        if self.network is not None:
+            return await self.network.getaddrinfo(*args, **kwargs)
+        self._reject_real_io("getaddrinfo")
+        return await super().getaddrinfo(*args, **kwargs)
+
+    async def create_connection(self, *args: Any, **kwargs: Any) -> Any:
+        if self.network is not None:
+            return await self.network.create_connection(*args, **kwargs)
+        self._reject_real_io("create_connection")
+        return await super().create_connection(*args, **kwargs)
+
+    async def create_server(self, *args: Any, **kwargs: Any) -> Any:
+        if self.network is not None:
+            return await self.network.create_server(*args, **kwargs)
+        self._reject_real_io("create_server")
+        return await super().create_server(*args, **kwargs)
+
+    async def create_datagram_endpoint(self, *args: Any, **kwargs: Any) -> Any:
+        self._reject_real_io("create_datagram_endpoint")
+        return await super().create_datagram_endpoint(*args, **kwargs)
+
+    async def create_unix_connection(self, *args: Any, **kwargs: Any) -> Any:
+        if self.network is not None:
+            return await self.network.create_unix_connection(*args, **kwargs)
+        self._reject_real_io("create_unix_connection")
+        return await super().create_unix_connection(*args, **kwargs)
+
+    async def create_unix_server(self, *args: Any, **kwargs: Any) -> Any:
+        if self.network is not None:
+            return await self.network.create_unix_server(*args, **kwargs)
+        self._reject_real_io("create_unix_server")
+        return await super().create_unix_server(*args, **kwargs)
+
+    async def sock_connect(self, sock: socket.socket, address: Any) -> None:
+        self._reject_real_io("sock_connect")
+        return await super().sock_connect(sock, address)
+
+    async def subprocess_exec(self, *args: Any, **kwargs: Any) -> Any:
+        self._reject_real_io("subprocess_exec")
+        return await super().subprocess_exec(*args, **kwargs)
+
+    async def subprocess_shell(self, *args: Any, **kwargs: Any) -> Any:
+        self._reject_real_io("subprocess_shell")
+        return await super().subprocess_shell(*args, **kwargs)
+
+
+class VirtualLoop(NetworkLoop, asyncio.SelectorEventLoop):
     """The loop that `run` uses. `now_ns` is its clock; `time()` is the same in seconds."""
 
     def __init__(
@@ -192,56 +274,14 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def _job_ended(self, _job: object) -> None:
         self.jobs_in_threads -= 1
 
-    def _reject_real_io(self, verb: str) -> None:
-        if self._outside is Outside.NOTHING:
-            raise RealIoError(
-                f"loop.{verb} in virtual time: use a memory link, or run(..., outside=Outside.SOCKETS)"
-            )
-
-    async def getaddrinfo(self, *args: Any, **kwargs: Any) -> Any:
-        self._reject_real_io("getaddrinfo")
-        return await super().getaddrinfo(*args, **kwargs)
-
-    async def create_connection(self, *args: Any, **kwargs: Any) -> Any:
-        self._reject_real_io("create_connection")
-        return await super().create_connection(*args, **kwargs)
-
-    async def create_server(self, *args: Any, **kwargs: Any) -> Any:
-        self._reject_real_io("create_server")
-        return await super().create_server(*args, **kwargs)
-
-    async def create_datagram_endpoint(self, *args: Any, **kwargs: Any) -> Any:
-        self._reject_real_io("create_datagram_endpoint")
-        return await super().create_datagram_endpoint(*args, **kwargs)
-
-    async def create_unix_connection(self, *args: Any, **kwargs: Any) -> Any:
-        self._reject_real_io("create_unix_connection")
-        return await super().create_unix_connection(*args, **kwargs)
-
-    async def create_unix_server(self, *args: Any, **kwargs: Any) -> Any:
-        self._reject_real_io("create_unix_server")
-        return await super().create_unix_server(*args, **kwargs)
-
-    async def sock_connect(self, sock: socket.socket, address: Any) -> None:
-        self._reject_real_io("sock_connect")
-        return await super().sock_connect(sock, address)
-
-    async def subprocess_exec(self, *args: Any, **kwargs: Any) -> Any:
-        self._reject_real_io("subprocess_exec")
-        return await super().subprocess_exec(*args, **kwargs)
-
-    async def subprocess_shell(self, *args: Any, **kwargs: Any) -> Any:
-        self._reject_real_io("subprocess_shell")
-        return await super().subprocess_shell(*args, **kwargs)
-
 
 class _ClockHoldingJob(threads._ThreadFuture[Any]):
     """A `Worker` job that holds the virtual clock still until it ends."""
 
-    def __init__(self, pool: ThreadPoolExecutor, work: Callable[[], Any]) -> None:
+    def __init__(self, pool: JobQueue, work: Callable[[], Any]) -> None:
         super().__init__(pool, work)
         loop = self._loop
-        if isinstance(loop, VirtualLoop):
+        if isinstance(loop, VirtualLoop) and isinstance(pool, ThreadPoolExecutor):
             loop.jobs_in_threads += 1
             self._job.add_done_callback(
                 partial(_notify_job_ended, loop)

@@ -22,9 +22,9 @@ import msgspec
 from drivers.dnp3.wire.authentication import UPDATE_KEY_SIZES, USER_MAX
 from drivers.dnp3.wire.terms import ADDRESS_MAX
 from drivers.dnp3.wire.update_keys import KEY_SIZE, KEYS_MAX, Authority, Credential
+from gateway.aio.environment import current_environment
 from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.disk.atomic_file import replace_file
-from gateway.disk.filesystem import RealFileSystem
 
 LINES_MAX: Final = 10_000
 EXPECTED: Final = "ADDRESS USER KEY, with 32 or 64 hexadecimal digits as the key: `10 1 0011…`"
@@ -159,6 +159,6 @@ def _replace(path: Path, text: str) -> None:
     path = path.resolve()
     try:
         mode = stat.S_IMODE(path.stat().st_mode)
-        replace_file(RealFileSystem(), path, text.encode(), mode=mode)
+        replace_file(current_environment().filesystem, path, text.encode(), mode=mode)
     except OSError as error:
         raise KeyFileError(f"cannot write {path.name}: {error.strerror or error}") from None

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from drivers.memory.store import ValueStore
+from gateway.aio.environment import current_environment
 from gateway.client.layouts import device_layout
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core import quality as q
@@ -22,7 +23,6 @@ from gateway.core.late_inhibition import reject_if_inhibited
 from gateway.core.point import Value, ValueType
 from gateway.core.ports import Sink
 from gateway.core.quality import Quality
-from gateway.disk.filesystem import RealFileSystem
 
 # Limit (Commands): Bytes of a string in a tag without a device.
 # Beyond: The command is rejected.
@@ -71,7 +71,7 @@ class MemoryDriver:
 
     def set_state_dir(self, state: Path) -> None:
         """Set the directory in which values are stored."""
-        self._store = ValueStore(RealFileSystem(), state)
+        self._store = ValueStore(current_environment().filesystem, state)
 
     async def run(self) -> None:
         """Publish the stored values, and accept commands until cancelled."""

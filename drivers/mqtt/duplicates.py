@@ -15,6 +15,7 @@ from typing import Final, TypeAlias
 from zlib import crc32
 
 from drivers.mqtt.gateway_payload import ID_BYTES
+from gateway.aio.environment import current_environment
 from gateway.client.history_pages import query_page
 from gateway.config.permissions import describe_os_error
 from gateway.core.driver import PastValues
@@ -23,7 +24,6 @@ from gateway.core.point import Priority
 from gateway.core.ports import Receipt
 from gateway.core.samples import Sample
 from gateway.disk.atomic_file import replace_file
-from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.flow.receipts import joint_receipt
 from gateway.pipeline.journal.historian import HistoryError
 
@@ -218,4 +218,4 @@ def _write_file(path: Path, stored: dict[int, bytes] | None, records: list[bytes
         for start in range(0, len(ids), ID_BYTES)
     ]
     path.parent.mkdir(parents=True, exist_ok=True)
-    replace_file(RealFileSystem(), path, b"".join(kept + records))
+    replace_file(current_environment().filesystem, path, b"".join(kept + records))

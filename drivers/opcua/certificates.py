@@ -26,9 +26,9 @@ from drivers.opcua.application_certificate import make_certificate
 from drivers.opcua.security_policies import KEY_BITS
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.status_codes import StatusCode
+from gateway.aio.environment import current_environment
 from gateway.core.errors import ConfigError
 from gateway.disk.atomic_file import give_to_owner, replace_file
-from gateway.disk.filesystem import RealFileSystem
 
 FOLDER: Final = "opcua"  # in the state directory; contains one certificate folder per link
 KEY_FILE: Final = "key.pem"
@@ -128,7 +128,7 @@ class CertificateFolder:
         )
         der = certificate.public_bytes(serialization.Encoding.DER)
         for path, data, mode in ((key_file, pem, 0o600), (certificate_file, der, 0o644)):
-            replace_file(RealFileSystem(), path, data, mode=mode)
+            replace_file(current_environment().filesystem, path, data, mode=mode)
             give_to_owner(path)
         _log.info("OPC UA certificate created", extra={"file": str(certificate_file)})
 

@@ -11,10 +11,10 @@ from typing import Final
 import msgspec
 
 from drivers.sparkplug.births import Birth
+from gateway.aio.environment import current_environment
 from gateway.core.errors import StorageError
 from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import AtomicFile
-from gateway.disk.filesystem import RealFileSystem
 
 _log = logging.getLogger("gateway.sparkplug")
 
@@ -49,7 +49,7 @@ class BirthStore:
 
     def __init__(self, path: Path) -> None:
         self.problem = ""
-        self._file: Final = AtomicFile(RealFileSystem(), path)
+        self._file: Final = AtomicFile(current_environment().filesystem, path)
         self._births: dict[str, Birth] = {}
         self._earlier: list[Receipt] = []
         self._next = _Saved()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from typing import Final
 
+from gateway.aio.environment import current_environment
 from gateway.core.backoff import BasicBackoff
 
 
@@ -15,7 +16,7 @@ class Backoff(BasicBackoff):
 
     def __init__(self, *, first_s: float, limit_s: float, rng: random.Random | None = None) -> None:
         super().__init__(first_s=first_s, limit_s=limit_s)
-        self._rng: Final = rng or random.Random()  # noqa: S311 - used only for jitter, not for security
+        self._rng: Final = rng or current_environment().random()
 
     def wait_s(self) -> float:
         """Return the delay before the next attempt."""

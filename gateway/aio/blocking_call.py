@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import threading
 from collections.abc import Callable
 from typing import Final, Generic, TypeAlias, TypeVar
+
+from gateway.aio.environment import current_environment
 
 T = TypeVar("T")
 _Outcome: TypeAlias = tuple[T | None, OSError | None]
@@ -82,7 +83,7 @@ class BlockingCall(Generic[T]):
                 return
             _call_in_loop(loop, future.set_result, outcome)
 
-        threading.Thread(target=execute, name=self._name, daemon=True).start()
+        current_environment().start_thread(self._name, execute)
         return future
 
 

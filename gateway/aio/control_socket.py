@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
+from gateway.aio.environment import current_environment
+
 SOCKET: Final = "control"  # file name in the state directory; excluded from backups
 MODE: Final = 0o600
 _PATH_BYTES_MAX: Final = 107  # unix(7): sun_path has 108 bytes, the last one is NUL
@@ -50,7 +52,7 @@ async def open_control_socket(
 
 def _bind(path: Path, mode: int) -> socket.socket:
     path.unlink(missing_ok=True)
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    listener = current_environment().server_socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
         with socket_address(path) as address:
             listener.bind(address)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import threading
 from collections.abc import Callable
-from queue import SimpleQueue
 from typing import Final, TypeVar
+
+from gateway.aio.environment import current_environment
 
 T = TypeVar("T")
 
@@ -19,9 +19,7 @@ class DetachedWorker:
     """
 
     def __init__(self, name: str) -> None:
-        self._name: Final = name
-        self._calls: Final[SimpleQueue[Callable[[], None] | None]] = SimpleQueue()
-        self._thread: threading.Thread | None = None
+        self._queue: Final = current_environment().detached_queue(name)
         self.waiting = 0  # calls that have not returned
 
     async def run(self, work: Callable[[], T]) -> T:
@@ -52,17 +50,10 @@ class DetachedWorker:
             except RuntimeError:
                 pass  # the loop is closed, so nothing awaits the result
 
-        if self._thread is None:
-            self._thread = threading.Thread(target=self._work, name=self._name, daemon=True)
-            self._thread.start()
         self.waiting += 1
-        self._calls.put(call)
+        self._queue.submit(call)
         return await future
 
     def close(self) -> None:
         """Ask the thread to exit after the queued calls, without waiting for it."""
-        self._calls.put(None)
-
-    def _work(self) -> None:
-        while (call := self._calls.get()) is not None:
-            call()
+        self._queue.close()

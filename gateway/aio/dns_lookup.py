@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import ipaddress
-import socket
 from typing import Final
 
 from gateway.aio.blocking_call import BlockingCall
+from gateway.aio.environment import current_environment
 
 
 class Lookup:
@@ -15,6 +15,7 @@ class Lookup:
     def __init__(self, host: str, port: int) -> None:
         self._host: Final = host
         self._port: Final = port
+        self._environment: Final = current_environment()
         self._is_address: Final = _is_address(host)
         self._call: Final = BlockingCall(f"lookup of {host}", self._look_up)
 
@@ -32,10 +33,9 @@ class Lookup:
 
     def _look_up(self) -> list[str]:
         try:
-            address_infos = socket.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
+            return self._environment.resolve(self._host, self._port)
         except UnicodeError as error:
             raise OSError(f"{self._host!r} is not a valid host name: {error}") from None
-        return list(dict.fromkeys(str(address[0]) for *_, address in address_infos))
 
 
 def _is_address(host: str) -> bool:

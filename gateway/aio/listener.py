@@ -18,12 +18,14 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-# re-exported as part of this module's interface
 from gateway.aio.accepted import Connection as Connection  # noqa: PLC0414
 
 # re-exported as part of this module's interface
 from gateway.aio.accepted import Peer as Peer  # noqa: PLC0414
 from gateway.aio.backoff import Backoff
+
+# re-exported as part of this module's interface
+from gateway.aio.environment import current_environment
 
 # re-exported as part of this module's interface
 from gateway.aio.listener_bound import CONNECTIONS as CONNECTIONS  # noqa: PLC0414
@@ -388,10 +390,8 @@ class _Gate(asyncio.Protocol):
 def bound_socket(host: str, port: int, over: Medium) -> socket.socket:
     """Create a non-blocking listening TCP socket or a bound UDP socket. Raises `OSError`."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    if over is Medium.UDP:
-        server_socket = socket.socket(family, socket.SOCK_DGRAM)
-    else:
-        server_socket = socket.socket(family, socket.SOCK_STREAM)
+    kind = socket.SOCK_DGRAM if over is Medium.UDP else socket.SOCK_STREAM
+    server_socket = current_environment().server_socket(family, kind)
     try:
         server_socket.setblocking(False)
         if over is not Medium.UDP:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import Final
+
+from gateway.aio.environment import current_environment
 
 SLICE_NS: Final = 5_000_000
 """How long a loop over input runs before it yields to other callbacks."""
@@ -13,13 +14,14 @@ SLICE_NS: Final = 5_000_000
 class Pacer:
     """Call `await pacer.pause()` in each iteration of a loop whose length a peer controls."""
 
-    __slots__ = ("_due_ns",)
+    __slots__ = ("_due_ns", "_monotonic_ns")
 
     def __init__(self) -> None:
-        self._due_ns = time.monotonic_ns() + SLICE_NS
+        self._monotonic_ns: Final = current_environment().clock.monotonic_ns
+        self._due_ns = self._monotonic_ns() + SLICE_NS
 
     async def pause(self) -> None:
         """Yield to the event loop if the time slice is used up."""
-        if time.monotonic_ns() >= self._due_ns:
+        if self._monotonic_ns() >= self._due_ns:
             await asyncio.sleep(0)
-            self._due_ns = time.monotonic_ns() + SLICE_NS
+            self._due_ns = self._monotonic_ns() + SLICE_NS

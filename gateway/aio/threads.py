@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Generator
-from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
+from functools import partial
 from typing import Final, Generic, TypeVar
 
+from gateway.aio.environment import Environment, JobQueue, current_environment
 from gateway.core.bounded import Bound, Level
 
 T = TypeVar("T")
@@ -32,14 +33,14 @@ class _ThreadFuture(Generic[T]):
     milliseconds, and a command waits twice for its audit record.
     """
 
-    def __init__(self, pool: ThreadPoolExecutor, work: Callable[[], T]) -> None:
+    def __init__(self, pool: JobQueue, work: Callable[[], T]) -> None:
         self._loop: Final = asyncio.get_running_loop()
         self._waiting: tuple[Callable[[object], object], Context] | None = None
         self._is_done = False
         self._result: T | None = None
         self._error: BaseException | None = None
         self._asyncio_future_blocking = False  # asyncio tasks recognise a future by this attribute
-        self._job: Final = pool.submit(self._work, work)
+        self._job: Final = pool.submit(partial(self._work, work))
 
     def __await__(self) -> Generator[object, None, T]:
         if not self._is_done:
@@ -98,9 +99,10 @@ class _ThreadFuture(Generic[T]):
 class Worker:
     """A named worker thread that runs jobs in the order of submission."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, environment: Environment | None = None) -> None:
         self._name = name
-        self._pool = ThreadPoolExecutor(max_workers=1, thread_name_prefix=name)
+        self._pool = (environment or current_environment()).job_queue(name)
+        self._is_closed = False
 
     async def run(self, work: Callable[[], T]) -> T:
         """Run `work()` in the thread and return its result or raise its exception."""
@@ -109,7 +111,13 @@ class Worker:
     def submit(
         self, work: Callable[[], T], *, done: Callable[[T], None], failed: Callable[[BaseException], None]
     ) -> None:
-        """Like `run` without a task: exactly one of the callbacks is called, on the loop."""
+        """Like `run` without a task: exactly one of the callbacks is called, on the loop.
+
+        After `close`, the job is discarded like those that were queued, and neither is called. Callbacks
+        cannot be cancelled as tasks are, so some still arrive here during a stop.
+        """
+        if self._is_closed:
+            return
         loop = asyncio.get_running_loop()
 
         def execute() -> None:
@@ -124,9 +132,9 @@ class Worker:
 
     def level(self, jobs_max: int) -> Level:
         """Return the depth of the job queue. `jobs_max` is the most that callers can have queued."""
-        # the executor has no public queue size
-        return JOBS.at(self._pool._work_queue.qsize(), jobs_max, 0, self._name)  # noqa: SLF001
+        return JOBS.at(self._pool.waiting, jobs_max, 0, self._name)
 
     def close(self) -> None:
         """Cancel queued jobs, wait for the running one, and accept no more."""
-        self._pool.shutdown(wait=True, cancel_futures=True)
+        self._is_closed = True
+        self._pool.close()

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from typing import Final
 from urllib.parse import urlsplit
 
 from gateway.aio.control_socket import peer_user_name
+from gateway.aio.environment import current_environment
 from gateway.aio.http.server_session import BadRequestError, Event, RequestHead, ServerSession
 from gateway.aio.pacing import SLICE_NS
 from gateway.aio.threads import Worker
@@ -70,7 +70,8 @@ class HttpConnection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._is_in_header = False
         self._is_paused = False
-        self._last_activity_ns = time.monotonic_ns()  # time of the accept or of the last response
+        self._monotonic_ns: Final = current_environment().clock.monotonic_ns
+        self._last_activity_ns = self._monotonic_ns()  # time of the accept or of the last response
         self._eof_ns: int | None = None  # when the client closed its sending side
         self._body = RequestBody()  # on the control socket, the body holds additional form-encoded parameters
         self._pending: Pending | None = None
@@ -89,7 +90,7 @@ class HttpConnection(asyncio.Protocol):
         self._transport.set_write_buffer_limits(high=WRITE_HIGH_BYTES)
         self._connections.add(self)
         self._start_timer(IDLE_TIMEOUT_S)
-        decision = self._table.admit(self, self._peer(), time.monotonic_ns())
+        decision = self._table.admit(self, self._peer(), self._monotonic_ns())
         if decision.evicted is not None:
             decision.evicted.close()
         if decision.refusal:
@@ -119,7 +120,7 @@ class HttpConnection(asyncio.Protocol):
         if pending is not None and not pending.is_brief:
             return False  # a client that closes during a slow request has disconnected
         if self._eof_ns is None:
-            self._eof_ns = time.monotonic_ns()
+            self._eof_ns = self._monotonic_ns()
         self._http.receive(b"")
         self._process_events()
         return (
@@ -168,7 +169,7 @@ class HttpConnection(asyncio.Protocol):
         """Return whether a half-closed connection has waited for its route longer than the grace period."""
         if self._eof_ns is None or self._pending is None or self._sender is not None:
             return False
-        return time.monotonic_ns() - max(self._eof_ns, self._last_activity_ns) > HALF_CLOSED_GRACE_S * 1e9
+        return self._monotonic_ns() - max(self._eof_ns, self._last_activity_ns) > HALF_CLOSED_GRACE_S * 1e9
 
     def _cancel_pending(self) -> None:
         """Cancel the pending request, unless this is an eviction: a half-closed client may still be waiting
@@ -196,11 +197,11 @@ class HttpConnection(asyncio.Protocol):
             self._process_events()
 
     def _process_events(self) -> None:
-        due_ns = time.monotonic_ns() + SLICE_NS
+        due_ns = self._monotonic_ns() + SLICE_NS
         while self._transport is not None and not (
             self._is_paused or self._is_reading_suspended or self._pending
         ):
-            if time.monotonic_ns() > due_ns:  # one read can hold thousands of requests or chunks
+            if self._monotonic_ns() > due_ns:  # one read can hold thousands of requests or chunks
                 self._is_reading_suspended = True
                 self._transport.pause_reading()
                 asyncio.get_running_loop().call_soon(self._resume)
@@ -217,7 +218,7 @@ class HttpConnection(asyncio.Protocol):
                 if _header_size(request) > HEADER_BYTES_MAX:  # the session limits only an incomplete head
                     self._fail(_error(431, f"the header exceeds {HEADER_BYTES_MAX} bytes"))
                     return
-                if (evicted := self._table.validate(self, time.monotonic_ns())) is not None:
+                if (evicted := self._table.validate(self, self._monotonic_ns())) is not None:
                     evicted.close()
                 if not self._expect_body(request):
                     return
@@ -337,7 +338,7 @@ class HttpConnection(asyncio.Protocol):
         if self._http.is_over:
             self.close()
             return
-        self._last_activity_ns = time.monotonic_ns()
+        self._last_activity_ns = self._monotonic_ns()
         # Any buffered data is the start of the next request, whose header timeout starts now.
         self._is_in_header = self._http.buffered_bytes > 0
         self._start_timer(HEADER_TIMEOUT_S if self._is_in_header else IDLE_TIMEOUT_S)

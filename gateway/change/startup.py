@@ -13,10 +13,11 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.change.transaction_record import TransactionRecord, TransactionState
 from gateway.core.errors import StorageError
 from gateway.disk.file_set import Change
-from gateway.disk.filesystem import FileSystem, RealFileSystem
+from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import LOCK
 
 _log = logging.getLogger("gateway.configuration")
@@ -38,7 +39,7 @@ def prepare_start(state: Path, filesystem: FileSystem | None = None) -> Startup:
 
     A storage error is logged, and the gateway then starts with the files as they are.
     """
-    filesystem = filesystem or RealFileSystem()
+    filesystem = filesystem or current_environment().filesystem
     try:
         with contextlib.closing(filesystem.lock(state / LOCK)):  # a running gateway owns its change
             return _prepare(TransactionRecord(filesystem, state))
@@ -53,7 +54,7 @@ def record_start_failure(state: Path, pending: TransactionState, reason: str) ->
     _log.error("cannot start with the new configuration", extra={"reason": reason})
     pending.start_failure = reason
     try:
-        TransactionRecord(RealFileSystem(), state).save_restart(pending)
+        TransactionRecord(current_environment().filesystem, state).save_restart(pending)
     except StorageError as error:  # the next start rolls back without the reason
         _log.error("cannot save the reason for the failed start", extra={"reason": str(error)})
 

@@ -18,13 +18,18 @@ _CREATING: Final = threading.Lock()
 
 
 def open_database(
-    path: Path, tables: str, *, mode: int = 0o600, survives_power_cuts: bool = True
+    path: Path,
+    tables: str,
+    *,
+    mode: int = 0o600,
+    survives_power_cuts: bool = True,
+    factory: type[sqlite3.Connection] = sqlite3.Connection,
 ) -> sqlite3.Connection:
     """Open a database, creating the file if needed. Raises `sqlite3.Error` and `OSError`.
 
     `tables` is an idempotent SQL script. `mode` applies to a new file; one with patient data must be private
     to its owner. With `survives_power_cuts`, each commit is synced. Otherwise a power cut may lose the last
-    commits, which suits data that can be rebuilt.
+    commits, which suits data that can be rebuilt. `factory` is the class of the connection.
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     # Closing any descriptor of a file releases the POSIX locks of all connections in this process. Another
@@ -32,7 +37,9 @@ def open_database(
     with _CREATING:
         if not (path.is_file() and os.access(path, os.R_OK | os.W_OK)):
             os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, mode))
-    database = sqlite3.connect(path, timeout=BUSY_TIMEOUT_S, check_same_thread=False, isolation_level=None)
+    database = sqlite3.connect(
+        path, timeout=BUSY_TIMEOUT_S, check_same_thread=False, isolation_level=None, factory=factory
+    )
     try:
         database.execute("PRAGMA journal_mode=WAL")
         database.execute(f"PRAGMA synchronous={'FULL' if survives_power_cuts else 'NORMAL'}")

@@ -16,6 +16,7 @@ from gateway.disk.record import BODY_BYTES_MAX, STARTS, VOID, Damage, Position, 
 from gateway.disk.recovery import Recovered, Visit, recover, scan
 from gateway.disk.segment import HEADER_BYTES, Segment, encode_footer, encode_header, file_name
 from gateway.disk.writer import Group, LogSettings, Notify, Roll, State, Writer
+from gateway.disk.writer_thread import WriterThread
 from gateway.disk.written_formats import version_to_write
 
 
@@ -90,9 +91,9 @@ class Log:
         except OSError as error:
             raise StorageError(f"{segment.path}: cannot read: {error}") from error
 
-    def start(self) -> None:
-        """Start the writer's thread."""
-        self.writer.start()
+    def start(self, thread: WriterThread | None = None) -> None:
+        """Start the writer on `thread`, or on a new one."""
+        self.writer.start(thread or WriterThread())
 
     def append(self, kind: int, position: Position, stream: int, time_ns: int, body: bytes) -> Group:
         """Queue one record without I/O.

@@ -21,6 +21,7 @@ from gateway.disk.block import Compression, Packer
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 from gateway.disk.record import Position, position_of
 from gateway.disk.segment import Segment, encode_footer
+from gateway.disk.writer_thread import Waits, WriterThread
 
 logger = logging.getLogger(__name__)
 
@@ -153,13 +154,9 @@ class Writer:
         self._deletions: deque[tuple[Path, Callable[[], None] | None]] = deque()
         self._jobs: deque[Callable[[], None]] = deque()
         self._is_unlinked = False  # an unlink is not yet synced, so a power cut may undo it
-        # Held while the thread is idle; the owner releases it to wake the thread. An `Event` would cost a
-        # dozen calls on each side for every write.
-        self._idle_lock = threading.Lock()
-        self._idle_lock.acquire()
-        self._urgent = threading.Event()
         self._is_closing = False
-        self._thread: threading.Thread | None = None
+        self._thread: WriterThread | None = None
+        self._monotonic_ns: Callable[[], int] = time.monotonic_ns
         self._segment: Segment | None = None
         self._file: File | None = None
 
@@ -169,10 +166,12 @@ class Writer:
         """Resume appending to an existing segment. Raises `OSError`."""
         self._segment, self._file = segment, self._filesystem.open(segment.path)
 
-    def start(self) -> None:
+    def start(self, thread: WriterThread) -> None:
         """Start the writer thread. Without it, the owner must call `step`."""
-        self._thread = threading.Thread(target=self._main, name=f"log {self._directory.name}", daemon=True)
-        self._thread.start()
+        self._thread, self._monotonic_ns = thread, thread.monotonic_ns
+        if self._waiting.items or self._deletions or self._jobs or self._checks_requested:
+            thread.wake()
+        thread.start(f"log {self._directory.name}", self._main(thread))
 
     def is_group_empty(self) -> bool:
         """Return whether nothing is queued, so that the next `put` starts a new write."""
@@ -207,7 +206,7 @@ class Writer:
         elif is_first and not self._waits_for_flush:
             self._wake()
         if group.size >= self._group_bytes > group.size - size:
-            self._urgent.set()
+            self._hurry()
         return group
 
     def delete(self, path: Path, before: Callable[[], None] | None = None) -> None:
@@ -227,12 +226,16 @@ class Writer:
         """Commit queued records without waiting for the commit interval."""
         # otherwise the thread never waits on this event
         if self._interval_ns or self._is_closing or self.state is not State.RUNNING:
-            self._urgent.set()
+            self._hurry()
         self._wake()
 
     def _wake(self) -> None:
-        if self._idle_lock.locked():
-            self._idle_lock.release()
+        if self._thread is not None:
+            self._thread.wake()
+
+    def _hurry(self) -> None:
+        if self._thread is not None:
+            self._thread.hurry()
 
     def request_liveness_check(self) -> None:
         """Request a liveness check.
@@ -243,7 +246,8 @@ class Writer:
         responded and is not woken.
         """
         self._checks_requested += 1
-        if self._is_pausing or (self._is_idle and self._idle_lock.locked() and self.is_group_empty()):
+        is_asleep = self._is_idle and self._thread is not None and not self._thread.is_woken
+        if self._is_pausing or (is_asleep and self.is_group_empty()):
             self._checks_completed = self._checks_requested
         else:
             self._wake()
@@ -332,39 +336,40 @@ class Writer:
             logger.info("journal disk has free space again", extra={"directory": str(self._directory)})
         return True
 
-    def _main(self) -> None:
+    def _main(self, thread: WriterThread) -> Waits:
         try:
-            self._run()
+            yield from self._run(thread)
+        except GeneratorExit:  # the routine was discarded while it waited
+            raise
         except BaseException as error:
             self._fail(StorageError(f"{self._directory}: the writer stopped: {error!r}"))
             raise
 
-    def _run(self) -> None:
+    def _run(self, thread: WriterThread) -> Waits:
         last_ns = 0
         is_done = True
         while self.failure is None:
             if is_done:
                 self._is_idle = True
-                self._idle_lock.acquire()
+                yield None
                 self._is_idle = False
-            pause_ns = last_ns + self._interval_ns - time.monotonic_ns()
+            pause_ns = last_ns + self._interval_ns - self._monotonic_ns()
             if last_ns and pause_ns > 0:
                 self._is_pausing = True
                 self._checks_completed = self._checks_requested
-                self._urgent.wait(pause_ns / 1e9)
+                yield pause_ns / 1e9
                 self._is_pausing = False
-                self._idle_lock.acquire(blocking=False)  # this step also serves the wake-ups during the pause
-            if self._urgent.is_set():
-                self._urgent.clear()
+                thread.clear_wake()  # this step also serves the wake-ups during the pause
+            thread.clear_hurry()
             is_last = self._is_closing
-            last_ns = time.monotonic_ns()
+            last_ns = self._monotonic_ns()
             check_number = self._checks_requested
             is_done = self.step()
             self._checks_completed = check_number
             if is_last:
                 return
             if not is_done:
-                self._urgent.wait(self._retry_s)
+                yield self._retry_s
 
     def _pop_group(self) -> Group | None:
         with self._lock:
@@ -397,7 +402,7 @@ class Writer:
         self._notify(self.collect)
 
     def _commit(self, group: Group) -> None:
-        started_ns = time.perf_counter_ns()
+        started_ns = self._monotonic_ns()
         items = group.items
         header = b""
         while group.done < len(items):
@@ -415,7 +420,7 @@ class Writer:
             group.done = end
         self.commits += 1
         self.bytes_durable += group.size
-        took_ns = time.perf_counter_ns() - started_ns
+        took_ns = self._monotonic_ns() - started_ns
         self.commits_ns += took_ns
         self.latencies_ns.append(took_ns)
 

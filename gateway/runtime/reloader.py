@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
+from gateway.aio.environment import current_environment
 from gateway.aio.heap import full_collections_disabled
-from gateway.aio.memory import trim_heap
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.change.restart_state import RestartState
@@ -101,7 +101,7 @@ class Reloader:
                     with full_collections_disabled():
                         await self._reload_config()
                         self._on_loaded()  # by now, nothing refers to the old configuration
-                    await self._worker.run(trim_heap)
+                    await self._worker.run(current_environment().trim_heap)
                 if self.requested == requested:  # otherwise another reload was requested in the meantime
                     break
             self._core.links.find_tags()

@@ -9,7 +9,6 @@ import json
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
-from types import SimpleNamespace
 
 import h11
 import msgspec
@@ -17,6 +16,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from gateway.aio.environment import current_environment
 from gateway.aio.threads import Worker
 from gateway.api import http, http_connection
 from gateway.api.http import HttpServer
@@ -396,7 +396,7 @@ def test_arbitrary_bytes_cause_only_responses_or_a_close(data: bytes, cut: int) 
 
 def test_pipelined_requests_do_not_starve_other_callbacks(monkeypatch: pytest.MonkeyPatch) -> None:
     ticks = itertools.count(step=1_000_000)  # each clock reading takes a millisecond
-    monkeypatch.setattr("gateway.api.http_connection.time", SimpleNamespace(monotonic_ns=ticks.__next__))
+    monkeypatch.setattr(current_environment().clock, "monotonic_ns", ticks.__next__)
 
     async def main() -> None:
         worker = Worker("http")

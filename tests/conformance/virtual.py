@@ -10,9 +10,15 @@ from unittest.mock import patch
 
 from driver_conformance import check_law
 from gateway.aio.clock import SystemClock
+from gateway.aio.environment import Environment
+from tests.simulation.gateway.threads import SocketEnvironment
 from tests.torture.plant_surroundings import VirtualClock
-from tests.torture.virtual import SmallDisk, in_the_loop
+from tests.torture.virtual import SmallDisk
 from tests.virtual_time import Outside, run
+
+
+class LawEnvironment(SocketEnvironment):
+    detached_queue = Environment.detached_queue  # a law may make such a job hang
 
 
 def check_in_virtual_time(law, adapter_class):
@@ -25,7 +31,7 @@ def check_in_virtual_time(law, adapter_class):
         await check_law(law, adapter_class, clock=clock)
 
     with (
-        in_the_loop(SmallDisk()),
+        LawEnvironment(filesystem=SmallDisk()).as_current(),
         patch("socket.create_connection", partial(connect_without_delay, socket.create_connection)),
         patch(
             "drivers.can.bus.library.time", SimpleNamespace(monotonic=time.monotonic, sleep=lambda _s: None)

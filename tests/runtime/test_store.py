@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.environment import Environment
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.batch import Batch
@@ -94,7 +95,7 @@ def test_low_memory_spills_immediately(
 ) -> None:
     spool, available = run.store.spool, [LOW_MEMORY_BYTES]
     assert spool is not None
-    monkeypatch.setattr("gateway.runtime.store.available_bytes", lambda: available[0])
+    monkeypatch.setattr(Environment, "available_memory_bytes", lambda _: available[0])
     run.store.maintain()
     assert len(spool) == 3
     available[0] = LOW_MEMORY_BYTES - 1

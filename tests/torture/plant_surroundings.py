@@ -27,10 +27,10 @@ from drivers.can.models import CanLink
 from drivers.dicom.process import DicomProcess
 from drivers.s7.client import S7Client
 from gateway.aio.clock import SystemClock
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
-from tests.torture.virtual import LoopJournal, LoopWorker, SmallDisk, in_the_loop, packet_size, varint_size
+from tests.simulation.gateway.threads import SocketEnvironment
+from tests.torture.virtual import SmallDisk, packet_size, varint_size
 from tests.virtual_time import START_NS
 
 HOUSEKEEPING_S: Final = 120.0
@@ -222,27 +222,18 @@ def _sleep_longer(delay_s: float, *result: object) -> Awaitable[object]:
     return _sleep(max(delay_s, HOUSEKEEPING_S) if is_housekeeping else delay_s, *result)
 
 
-def _document_journal(*args: Any, writing: object, **options: Any) -> LoopJournal:
-    return LoopJournal(*args, **options)
-
-
 @contextlib.contextmanager
 def stand_ins(disk: SmallDisk, clock: Clock) -> Iterator[None]:
-    """Patch journals and workers to do their work in the event loop, on this disk."""
+    """Make journals and workers do their work in the event loop, on this disk."""
     real = ((DicomProcess, "start"), (DicomProcess, "request"), (S7Client, "open"), (S7Client, "_request"))
     with contextlib.ExitStack() as stack:
         for change in (
-            in_the_loop(disk),
-            patch("gateway.features.documents.router.RealFileSystem", lambda: disk),
-            patch("gateway.features.documents.router.Worker", LoopWorker),
-            patch("gateway.features.documents.store.Journal", _document_journal),
-            patch("gateway.features.documents.transfer_audit.Worker", LoopWorker),
+            SocketEnvironment(filesystem=disk).as_current(),
             patch("drivers.can.driver.open_bus", functools.partial(_open_bus, clock)),
             patch("asyncio.sleep", _sleep_longer),
             *(patch(name, round(HOUSEKEEPING_S * 1e9)) for name in HOUSEKEEPING_TIMERS),
             patch("drivers.opcua.client.session.SESSION_TIMEOUT_MS", 240_000),  # shorter than a scan
             patch.multiple(SystemClock, wall_ns=clock.wall_ns, monotonic_ns=clock.monotonic_ns),
-            patch.object(DetachedWorker, "run", LoopWorker.run),
             *(patch.object(owner, name, _in_real_time(getattr(owner, name))) for owner, name in real),
         ):
             stack.enter_context(change)

@@ -1,37 +1,33 @@
 """The production gateway in virtual time: the real runtime, journal, driver and MQTT session, with no
 network.
 
-Devices and broker are peers on in-memory links, and can be taken offline. Two things differ from the shipped
-process: the journal's writer and the worker threads run in the event loop, because a thread cannot follow
-virtual time, and the HTTP service accepts no connections.
+Devices and broker are peers on in-memory links, and can be taken offline. Unlike on a `Machine`, the gateway
+shares the event loop of the test, which can therefore call its parts, and nothing is delayed.
 """
 
 from __future__ import annotations
 
 import asyncio
 import errno
-import socket
+import itertools
 import struct
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, Final, TypeVar
-from unittest.mock import patch
+from typing import Any, Final
 
 import msgspec
 
 from examples.deduplicate import Deduplicator
-from gateway.aio.threads import Worker
 from gateway.config.load import load
 from gateway.disk.filesystem import File, RealFileSystem
-from gateway.disk.writer import Group
-from gateway.pipeline.journal.journal import Journal, Recovery, WriteMode
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import LoopClock, Network, Wire
 from tests.drivers.modbus.rig import Plc
+from tests.simulation.gateway import network
+from tests.simulation.gateway.threads import LoopEnvironment
 
-T = TypeVar("T")
 PLANT_PORT: Final = 502
 BROKER_PORT: Final = 1883
 GATEWAY: Final = "gw"
@@ -55,97 +51,37 @@ class SteppingClock(LoopClock):
 class SmallDisk(RealFileSystem):
     """The real file system, which the test can make full. Syncs are skipped, as there are no power cuts."""
 
-    def __init__(self) -> None:
+    def __init__(self, mount_point: Path = Path("/")) -> None:
         self.is_full = False
+        self._mount_point = mount_point  # files elsewhere always have space
+
+    def has_space(self, path: Path) -> bool:
+        return not (self.is_full and path.is_relative_to(self._mount_point))
 
     def create(self, path: Path) -> File:
-        return _FillableFile(super().create(path), self)
+        return _FillableFile(super().create(path), self, path)
 
     def open(self, path: Path) -> File:
-        return _FillableFile(super().open(path), self)
+        return _FillableFile(super().open(path), self, path)
 
     def sync_directory(self, directory: Path) -> None:
         """Do nothing: there are no power cuts."""
 
 
 class _FillableFile:
-    def __init__(self, inner: File, disk: SmallDisk) -> None:
-        self._inner, self._disk = inner, disk
+    def __init__(self, inner: File, disk: SmallDisk, path: Path) -> None:
+        self._inner, self._disk, self._path = inner, disk, path
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._inner, name)
 
     def append(self, data: bytes) -> None:
-        if self._disk.is_full:
+        if not self._disk.has_space(self._path):
             raise OSError(errno.ENOSPC, "No space left on device")
         self._inner.append(data)
 
     def fdatasync(self) -> None:
         """Do nothing: there are no power cuts."""
-
-
-class LoopJournal(Journal):
-    """A journal that writes in the event loop, one commit interval after an append."""
-
-    def __init__(self, *args: Any, **options: Any) -> None:
-        super().__init__(*args, **options, writing=WriteMode.CALLER)
-        self._commit_s = options["settings"].commit_interval_ms / 1000
-        self._retry_s = options["settings"].full_retry_ms / 1000
-        self._commit_timer: asyncio.TimerHandle | None = None
-
-    def open(self) -> Recovery:
-        recovery = super().open()
-        self.commit()  # commit the new epoch before any reader queries it
-        return recovery
-
-    def append(self, *args: Any, **options: Any) -> Group:
-        self._commit_soon(self._commit_s)
-        return super().append(*args, **options)
-
-    def append_all(self, *args: Any, **options: Any) -> Group:
-        self._commit_soon(self._commit_s)
-        return super().append_all(*args, **options)
-
-    def maintain(self) -> None:
-        super().maintain()
-        if any(lane.log.waiting_bytes() for lane in self._each_lane):
-            self._commit_soon(self._commit_s)
-
-    def ping(self) -> None:
-        """Do nothing: the loop that would send the request is also the writer."""
-
-    def close(self) -> None:
-        if self._commit_timer is not None:
-            self._commit_timer.cancel()
-        super().close()
-
-    def _commit_soon(self, wait_s: float) -> None:
-        if self._commit_timer is None:
-            self._commit_timer = asyncio.get_running_loop().call_later(wait_s, self._commit)
-
-    def _commit(self) -> None:
-        self._commit_timer = None
-        if not self.commit() and self.failure is None:
-            self._commit_soon(self._retry_s)
-
-
-class LoopWorker(Worker):
-    """A worker that runs jobs in the event loop instead of a thread."""
-
-    async def run(self, work: Callable[[], T]) -> T:
-        await asyncio.sleep(0)
-        return work()
-
-    def submit(
-        self, work: Callable[[], T], *, done: Callable[[T], None], failed: Callable[[BaseException], None]
-    ) -> None:
-        loop = asyncio.get_running_loop()
-        try:
-            result = work()
-        except Exception as error:  # noqa: BLE001 - forwarded, as the thread does
-            loop.call_soon(failed, error)
-        else:
-            loop.call_soon(done, result)
 
 
 class Subscriber:
@@ -240,18 +176,27 @@ def packet_size(data: bytes) -> int | None:
     return 1 + size + sum((data[1 + n] & 0x7F) << 7 * n for n in range(size))
 
 
-class _NullServer:
-    """A stand-in for the result of `create_server` that never accepts a connection."""
+class _WiredNetwork(network.Network):
+    """Connects the gateway to the scripted peer of each port."""
 
-    def __init__(self) -> None:
-        self.sockets = [self]
+    def __init__(self, site: VirtualSite) -> None:
+        super().__init__()
+        self._site = site
 
-    def getsockname(self) -> tuple[str, int]:
-        return ("127.0.0.1", 8080)
+    async def create_connection(self, factory: Any, host: str, port: Any, **options: Any) -> Any:
+        peer = self._site.networks.get(port)
+        if peer is None:
+            return await super().create_connection(factory, host, port, **options)
+        peer.wires[:] = [wire for wire in peer.wires if wire.is_open]
+        peer.attempts_ns.clear()
+        return await peer._connect(factory, host, port, **options)
 
-    def close(self) -> None: ...
 
-    async def wait_closed(self) -> None: ...
+class SiteEnvironment(LoopEnvironment):
+    """Listens on the simulated network of the running loop."""
+
+    def server_socket(self, family: int, kind: int) -> Any:
+        return network.ServerSocket(asyncio.get_running_loop().network, family, kind)
 
 
 SITE: Final = """\
@@ -314,36 +259,18 @@ class VirtualSite:
         self.clock = SteppingClock()
         self.disk = SmallDisk()
         self.networks = {PLANT_PORT: self.plant.network, BROKER_PORT: self.subscriber.network}
+        self.environment_class = SiteEnvironment
+        self._runs = itertools.count()
         self.gateway: Gateway
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Gateway]:
         """Run the gateway for the duration of the block, then stop it cleanly."""
-        loop = asyncio.get_running_loop()
-
-        async def connect(factory: Any, host: str, port: int, **more: object) -> Any:
-            network = self.networks[port]
-            network.wires[:] = [wire for wire in network.wires if wire.is_open]
-            network.attempts_ns.clear()
-            return await network._connect(factory, host, port, **more)
-
-        async def create_null_server(
-            *_args: object, sock: socket.socket | None = None, **_more: object
-        ) -> _NullServer:
-            if sock is not None:
-                sock.close()
-            return _NullServer()
-
-        stand_ins: dict[str, Any] = {
-            "create_connection": connect,
-            "create_server": create_null_server,
-            "create_unix_server": create_null_server,
-            "add_signal_handler": lambda *_args: None,
-        }
-        for name, stand_in in stand_ins.items():
-            setattr(loop, name, stand_in)
-        with in_the_loop(self.disk):
-            self.gateway = Gateway(self.config, state=self.state, clock=self.clock)
+        _WiredNetwork(self)
+        with self.environment_class(
+            seed=next(self._runs), clock=self.clock, filesystem=self.disk
+        ).as_current():
+            self.gateway = Gateway(self.config, state=self.state)
             task = asyncio.create_task(self.gateway.run(load(self.config, kinds())))
             try:
                 yield self.gateway
@@ -355,13 +282,3 @@ class VirtualSite:
     def journal_bytes(self) -> int:
         """Return the size of the journal on disk."""
         return sum(path.stat().st_size for path in (self.state / "journal").rglob("*.log"))
-
-
-@contextmanager
-def in_the_loop(disk: SmallDisk) -> Iterator[None]:
-    with (
-        patch("gateway.runtime.store.RealFileSystem", lambda: disk),
-        patch("gateway.runtime.store.Journal", LoopJournal),
-        patch("gateway.runtime.runtime.Worker", LoopWorker),
-    ):
-        yield

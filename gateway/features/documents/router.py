@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.environment import current_environment
 from gateway.aio.threads import Worker
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -19,7 +20,6 @@ from gateway.core.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.document_transport import SizedChunks
 from gateway.core.errors import InvariantError, StorageError
 from gateway.disk.database import storage_errors
-from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import Position
 from gateway.features.documents.catalogue import DocumentCatalogue
 from gateway.features.documents.fatal_attempts import FatalAttempts
@@ -31,7 +31,6 @@ from gateway.features.documents.sender import DocumentSender, RemainingParts, Se
 from gateway.features.documents.store import Destination, DocumentSettings, DocumentStore
 from gateway.features.documents.trail import DocumentTrail, NoTrail
 from gateway.features.documents.translation import Translation
-from gateway.pipeline.journal.journal import system_boot_id
 
 T = TypeVar("T")
 
@@ -96,12 +95,12 @@ class DocumentService:
         worker = Worker("documents")
         store = DocumentStore(
             self._journal,
-            filesystem=RealFileSystem(),
+            filesystem=current_environment().filesystem,
             notify=asyncio.get_running_loop().call_soon_threadsafe,
             clock=self._clock,
             settings=self._settings,
         )
-        fatal = FatalAttempts(store.directory, boot_id=system_boot_id(), worker=worker)
+        fatal = FatalAttempts(store.directory, boot_id=current_environment().boot_id(), worker=worker)
 
         def recover() -> tuple[str, ...]:
             messages = store.open(configured)

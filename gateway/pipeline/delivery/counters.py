@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final, TypeAlias
 
-from gateway.aio.memory import trim_heap
+from gateway.aio.environment import current_environment
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
@@ -118,7 +118,7 @@ class CounterStore:
             self._file.write(counts)
             self._saved, self._is_failing = hash(counts), False
             if len(counts) > TRIM_ABOVE_COUNTS:
-                trim_heap()  # encoding used megabytes that are not needed for minutes
+                current_environment().trim_heap()  # encoding used megabytes that are not needed for minutes
         except StorageError as error:
             if not self._is_failing:
                 _log.error(

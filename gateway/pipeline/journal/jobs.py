@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import enum
-import threading
 from collections import deque
 from collections.abc import Callable
 from typing import TypeVar
 
+from gateway.aio.environment import RunningThread, current_environment
 from gateway.disk.writer import Notify
 
 T = TypeVar("T")
@@ -27,7 +27,8 @@ class Jobs:
         self._writing = writing
         self._notify = notify
         self._waiting: deque[Callable[[], None]] = deque()
-        self._threads: list[threading.Thread] = []
+        self._threads: list[RunningThread] = []
+        self._environment = current_environment()
         self._is_closing = False
 
     @property
@@ -57,9 +58,7 @@ class Jobs:
             self._waiting.append(run)
             return
         self._threads = [thread for thread in self._threads if thread.is_alive()]
-        thread = threading.Thread(target=run, name="journal-job", daemon=True)
-        self._threads.append(thread)
-        thread.start()
+        self._threads.append(self._environment.start_thread("journal-job", run))
 
     def step(self) -> None:
         """Run the queued jobs. Only `WriteMode.CALLER` queues any."""

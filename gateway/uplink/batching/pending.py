@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import random
 from collections import deque
 from collections.abc import Sequence
 from typing import Final, Generic, Protocol, TypeAlias, TypeVar
 
+from gateway.aio.environment import current_environment
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.rejected import RejectedMessage
 from gateway.uplink.batching.sink import BatchRefusedError, Refusal, Row, Sink
@@ -47,7 +47,7 @@ class PendingRows(Generic[T]):
         self._requests: Final[deque[list[Item[T]]]] = deque()
         self._doubtful: Final[list[tuple[Item[T], str]]] = []
         self._has_stored = False
-        self._random: Final = random.Random()  # noqa: S311 - used only to sample rows
+        self._random: Final = current_environment().random()  # samples rows
 
     def __bool__(self) -> bool:
         return bool(self._requests or self._doubtful)

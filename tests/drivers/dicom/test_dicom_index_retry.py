@@ -10,9 +10,10 @@ from types import SimpleNamespace
 
 from drivers.dicom.index import ObjectIndex
 from drivers.dicom.index_updater import IndexUpdater
+from gateway.aio.threads import Worker
 from gateway.core.components import ComponentState
 from gateway.core.document_transport import ArchivedDocument
-from tests.torture.virtual import LoopWorker
+from tests.simulation.gateway.threads import LoopEnvironment
 from tests.virtual_time import run
 
 UNENCODABLE = "\ud800"
@@ -25,7 +26,7 @@ def start(path: Path, uids: dict[str, str]) -> tuple[ComponentState, list[tuple[
         return (ArchivedDocument(id=id_, fields={"SOPInstanceUID": uids[id_]}) for id_ in uids if id_ > after)
 
     async def main() -> ComponentState:
-        indexer = IndexUpdater(LoopWorker("index"))
+        indexer = IndexUpdater(Worker("index", LoopEnvironment()))
         task = asyncio.create_task(indexer.run(path, SimpleNamespace(read_archive=archived)))
         await asyncio.sleep(1)
         task.cancel()

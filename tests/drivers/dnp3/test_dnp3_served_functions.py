@@ -28,7 +28,6 @@ from tests.drivers.dnp3.outstation_rig import (
     without_duplicates,
 )
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
-from tests.torture.virtual import LoopWorker
 from tests.virtual_time import now_ns, run
 
 
@@ -343,8 +342,7 @@ def test_a_master_assigns_classes_to_its_own_events(tmp_path: Path) -> None:
     run_with_server(tmp_path, work, "classes: accept, masters: {main: 1, backup: 2}")
 
 
-def test_files_can_be_downloaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("drivers.dnp3.server.Worker", LoopWorker)
+def test_files_can_be_downloaded(tmp_path: Path) -> None:
     record = tmp_path / "last.dat"
     record.write_bytes(bytes(range(256)) * 20)
     exposed = f"""\

@@ -11,11 +11,9 @@ import contextlib
 import random
 import tempfile
 from collections.abc import Callable
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Final
-from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings
@@ -35,8 +33,9 @@ from tests.drivers.dnp3.plant import ONLINE, point_event
 from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, compile_parts
 from tests.drivers.iec104.plant import Disk, PlantClock
 from tests.seeds import seeds
+from tests.simulation.gateway.threads import LoopEnvironment
 from tests.system.process import dump_journal
-from tests.torture.virtual import LoopJournal, SmallDisk
+from tests.torture.virtual import SmallDisk
 from tests.virtual_time import now_ns, run
 
 pytestmark = pytest.mark.simulation
@@ -165,7 +164,6 @@ def site(link: str) -> LinkParts:
 
 
 def weather(seed: int) -> None:
-    waits = SimpleNamespace(Random=partial(random.Random, seed))  # for the reconnect delays
 
     async def main() -> None:
         sky = Weather(seed)
@@ -191,7 +189,7 @@ def weather(seed: int) -> None:
             assert task.cancelled(), task.exception()
         sky.check_committed(disk.committed)
 
-    with patch("gateway.aio.backoff.random", waits):
+    with LoopEnvironment(seed=seed).as_current():
         run(main())
 
 
@@ -234,12 +232,9 @@ def journal_weather(seed: int) -> None:
         ]
         sky.check_committed(committed)
 
-    waits = SimpleNamespace(Random=partial(random.Random, seed))
     with (
         tempfile.TemporaryDirectory() as name,
-        patch("gateway.runtime.store.RealFileSystem", lambda: disk),
-        patch("gateway.runtime.store.Journal", LoopJournal),
-        patch("gateway.aio.backoff.random", waits),
+        LoopEnvironment(seed=seed, filesystem=disk).as_current(),
     ):
         run(main(Path(name)))
 

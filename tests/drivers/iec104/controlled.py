@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
-from unittest.mock import patch
 
 from drivers.iec104.server import Iec104Server
 from drivers.iec104.wire.asdu import Asdu
@@ -20,7 +19,6 @@ from drivers.iec104.wire.events import Event, Lost, Received
 from drivers.iec104.wire.session import Role, Session, State
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Cause, TypeId
-from gateway.aio.listener import Listener
 from gateway.core.errors import RemoteProtocolError
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import Wire, until
@@ -79,20 +77,11 @@ class ControlledSite(VirtualSite):
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[Gateway]:
-        """Run the gateway without a listening socket; masters are connected directly."""
-
-        async def serve(listener: Listener) -> None:
-            listener.bound = ("10.0.0.1", 2404)
-            try:
-                await asyncio.get_running_loop().create_future()
-            finally:
-                await asyncio.gather(*(client.close() for client in list(listener.connections)))
-
-        with patch.object(Listener, "serve", serve):
-            async with self.running() as gateway:
-                async with asyncio.timeout(scaled_timeout(10)):  # expires if the server task has failed
-                    await until(lambda: getattr(server_of(gateway, "scada"), "is_up", False))
-                yield gateway
+        """Run the gateway, and wait until its server listens."""
+        async with self.running() as gateway:
+            async with asyncio.timeout(scaled_timeout(10)):  # expires if the server task has failed
+                await until(lambda: getattr(server_of(gateway, "scada"), "is_up", False))
+            yield gateway
 
 
 SERVER: Final = "driver: iec104, role: server, listen: 10.0.0.1"

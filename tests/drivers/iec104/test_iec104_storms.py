@@ -9,10 +9,8 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable
-from functools import cache, partial
-from types import SimpleNamespace
+from functools import cache
 from typing import Final
-from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings
@@ -25,6 +23,7 @@ from drivers.iec104.wire.session import State
 from drivers.iec104.wire.terms import Cause, TypeId
 from tests.drivers.iec104.plant import Disk, Peer, PlantClock, Station, compile_parts
 from tests.seeds import seeds
+from tests.simulation.gateway.threads import LoopEnvironment
 from tests.virtual_time import run
 
 pytestmark = pytest.mark.simulation
@@ -157,7 +156,6 @@ def run_storm(seed: int, *, falls: bool = True) -> None:
     With `falls`, the gateway crashes and acknowledges on commit; otherwise it acknowledges on receipt.
     """
     rng = random.Random(seed)
-    waits = SimpleNamespace(Random=partial(random.Random, seed))  # seeded reconnect delays
     parts = site(rng.choice(("", ", standby: [10.0.0.6]")) + ("" if falls else ", acknowledge: received"))
 
     async def main() -> None:
@@ -187,5 +185,5 @@ def run_storm(seed: int, *, falls: bool = True) -> None:
             task.cancel()
         await asyncio.wait([*running, writing])
 
-    with patch("gateway.aio.backoff.random", waits):
+    with LoopEnvironment(seed=seed).as_current():
         run(main())

@@ -12,9 +12,6 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from pathlib import Path
 
-import pytest
-
-from gateway.aio.threads import Worker
 from tests.torture import virtual
 from tests.virtual_time import run
 
@@ -54,7 +51,7 @@ class Steps:
             self._jobs.pop()()
         return job
 
-    def shutdown(self, **_options) -> None: ...
+    def close(self) -> None: ...
 
 
 def watch(site: virtual.VirtualSite, steps: Steps) -> None:
@@ -75,21 +72,18 @@ def watch(site: virtual.VirtualSite, steps: Steps) -> None:
     site.subscriber._message = lambda *_, **__: None
 
 
-def test_command_reaches_the_device_in_the_next_loop_iteration(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_command_reaches_the_device_in_the_next_loop_iteration(tmp_path: Path) -> None:
     """A command is persisted before it is sent, and its outcome before it is reported, so two hand-offs are
     the minimum.
     """
     steps = Steps()
 
-    def worker(name: str) -> Worker:
-        instance = Worker(name)
-        instance._pool = steps
-        return instance
+    class CountingEnvironment(virtual.SiteEnvironment):
+        def job_queue(self, name: str) -> Steps:
+            return steps
 
-    monkeypatch.setattr(virtual, "LoopWorker", worker)
     site = virtual.VirtualSite(tmp_path, units=1, scan="1h")
+    site.environment_class = CountingEnvironment
     site.plant.registers[1][3] = 0
     path = site.config / "gateway.yaml"
     path.write_text(path.read_text().replace("devices:\n", f"{SET_POINT}devices:\n") + RULE)

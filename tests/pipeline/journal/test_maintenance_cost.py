@@ -14,6 +14,7 @@ from gateway.disk.block import Compression
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.slots import SlotFile
 from gateway.disk.writer import LogSettings, Writer
+from gateway.disk.writer_thread import WriterThread
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.support import DAY_NS, SECOND_NS, Bench, N
@@ -119,11 +120,11 @@ def test_inventory_is_updated_every_second_only_while_the_records_are_needed(
 
 def test_idle_writer_answers_a_liveness_check_without_waking(tmp_path: Path) -> None:
     writer = Writer(tmp_path, filesystem=RealFileSystem(), settings=LogSettings(), notify=lambda _call: None)
-    writer.start()
+    writer.start(WriterThread())
     try:
         until(lambda: writer._is_idle, "an idle writer")
         writer.request_liveness_check()
         assert not writer.is_unresponsive
-        assert writer._idle_lock.locked()
+        assert not writer._thread.is_woken
     finally:
         writer.close()

@@ -5,17 +5,18 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.point import Priority
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem, RealFileSystem
-from gateway.disk.log import Log, random_salt
+from gateway.disk.log import Log
 from gateway.disk.record import Damage
 from gateway.disk.segment import Segment, SegmentRange, file_name
 from gateway.disk.writer import State
@@ -52,7 +53,7 @@ class CompactedLane(Protocol):
 
     def size_bytes(self) -> int: ...
 
-    def replace_segments(self, old: Sequence[Segment], new: Segment, records: Mapping[str, int]) -> None: ...
+    def replace_segments(self, old: Sequence[Segment], new: Segment) -> None: ...
 
 
 class _Job:
@@ -205,7 +206,7 @@ class Compactor:
         task = CompactionTask(
             directory=str(lane.log.directory),
             sources=tuple([segment.name for segment in sources]),
-            target=file_name(cover.index, random_salt(), cover),
+            target=file_name(cover.index, current_environment().salt(), cover),
             stage=choice.stage,
             lane=int(lane.priority),
             created_ns=self._clock.wall_ns(),
@@ -268,7 +269,7 @@ class Compactor:
         lane, writer = job.lane, job.lane.log.writer
         lane.pinned = ()
         if writer.failure is None and writer.state is not State.CLOSED:  # otherwise recovery replaces them
-            lane.replace_segments(job.sources, segment, {})
+            lane.replace_segments(job.sources, segment)
         self.error = ""
         self._on_end(None)
 
