@@ -14,10 +14,12 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
+from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow import unsynchronised
 from gateway.pipeline.flow.counters import Count
 from gateway.pipeline.flow.event_heartbeats import EventHeartbeats
 from gateway.pipeline.flow.expressions import BlockExpressions
+from gateway.pipeline.flow.frozen_values import FrozenValues, QualityChange
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.late_events import LateCalculation, notify_watchers
 from gateway.pipeline.flow.overrides import Overrides, OverrideValue
@@ -210,6 +212,7 @@ class Hub:
         self.report_clock: Final = self.source_times.report_clock  # see `gateway.client.device_clock`
         self._timed: Final = self.source_times.timelines
         self.staleness = Staleness({})
+        self._frozen: Final = FrozenValues()
         self.supplied: Collection[Layout] = ()  # see `Compiled.supplied`; each batch is a fact of its own
         self.image = image
         self.counters: Final = Counters()
@@ -323,6 +326,7 @@ class Hub:
         self._manual_values = values
         overrides = self._overrides or Overrides()
         changes = overrides.set(values, self.image)
+        overrides.unfreeze(self._frozen)
         self._overrides = overrides if values else None
         if self._virtual is not None:
             self._virtual.force(values)
@@ -489,7 +493,10 @@ class Hub:
 
     def is_blocked(self) -> bool:
         """Return whether the journal applies backpressure."""
-        return self._journal.is_blocked()
+        if self._journal.is_blocked():
+            return True
+        self._frozen.paused_ns = None  # the caller can proceed, so a slow disk is not taken for a pause
+        return False
 
     def commit_soon(self) -> None:
         """Commit pending batches without waiting for the commit interval."""
@@ -527,17 +534,48 @@ class Hub:
 
     def each_second(self) -> None:
         """Publish values that have become stale, and those that need a record with the gateway's time."""
-        if self.is_blocked():
-            return
-        for batch in self.staleness.due(self.image, self._clock.monotonic_ns()):
+        wall_ns, now_ns, is_blocked = self._clock.wall_ns(), self._clock.monotonic_ns(), self.is_blocked()
+        for batch in self.staleness.due(self.image, now_ns):
             if batch.layout in self._timed:
                 self.source_times.process(batch)
             self._mark_time(batch)
             self.image.update(batch)  # calculated tags and windows track the age of their inputs themselves
-            self._report(batch)
+            if is_blocked:  # no timer sends a deferred report or checks a calculated tag
+                self._report_quality(msgspec.structs.replace(batch, kind=Kind.EVENT), wall_ns, now_ns)
+            else:
+                self._report(batch)
+        if is_blocked:
+            self._change_qualities(self._frozen.mark(self._unpolled(), wall_ns, now_ns), wall_ns, now_ns)
+            return
+        self._change_qualities(self._frozen.restore(self._unpolled(), now_ns), wall_ns, now_ns)
         for batch in list(self.source_times.due()):
             self._mark_time(batch)
             self._dispatch(batch)
+
+    def _unpolled(self) -> Iterator[Snapshot]:
+        """Yield the current values without an age limit. Records and finished spans are facts of the past."""
+        for snapshot in self.image.snapshots():
+            layout = snapshot.layout
+            if not (self.staleness.covers(layout) or layout.is_of_spans or layout in self.supplied):
+                yield snapshot
+
+    def _change_qualities(self, changes: Iterable[QualityChange], wall_ns: int, now_ns: int) -> None:
+        for change in changes:
+            for part in change.for_image():
+                self.image.update(part)
+            batch = change.for_receivers(wall_ns, now_ns)
+            self._mark_time(batch)
+            self._report_quality(batch, wall_ns, now_ns)
+            if self._windows is not None:
+                for derived in self._windows.after(batch):
+                    self.put(derived)
+
+    def _report_quality(self, batch: Batch, wall_ns: int, now_ns: int) -> None:
+        """Report values whose quality has changed without a reading, and the tags calculated from them."""
+        self._report(batch)
+        if self._virtual is not None:
+            for derived in self._virtual.requalify(batch, wall_ns, now_ns):
+                self.put(derived)
 
     def _mark_time(self, batch: Batch) -> None:
         if self._marks_time and not self._clock.is_synchronised():

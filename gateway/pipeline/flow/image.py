@@ -70,6 +70,10 @@ class Image:
         """Return whether the image contains the layout."""
         return layout in self._slots
 
+    def snapshots(self) -> Iterable[Snapshot]:
+        """Return the live snapshots of all layouts."""
+        return self._slots.values()
+
     def views(self) -> list[View]:
         """Return a view of each layout's current values. The cost is per layout, not per point."""
         return [slot.view() for slot in self._slots.values()]

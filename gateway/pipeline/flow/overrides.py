@@ -10,6 +10,7 @@ import msgspec
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, BLOCKED, SUBSTITUTED, UNCERTAIN, Quality
+from gateway.pipeline.flow.frozen_values import FrozenValues, as_stale
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.report import slice_batch
 
@@ -59,6 +60,13 @@ class Overrides:
             free = columns.keys() - self._active.get(layout, {}).keys()
             changes += [Change(layout, column, device_values[layout, column]) for column in sorted(free)]
         return [change for change in changes if image.has(change.layout)]
+
+    def unfreeze(self, frozen: FrozenValues) -> None:
+        """Remove the marks of a pause from the hidden values, which may be shown again long after it."""
+        for location, (value, quality) in self._device_values.items():
+            original = frozen.original_quality(*location)
+            if original is not None and quality == as_stale(original):
+                self._device_values[location] = value, original
 
     def apply(self, batch: Batch) -> Batch | None:
         """Return the batch with the overrides applied, or None if all of its events are overridden."""

@@ -27,6 +27,10 @@ class Staleness:
         self._limits_ns: Final = limits_ns
         self._next_ns = 0
 
+    def covers(self, layout: Layout) -> bool:
+        """Return whether the values of a layout have an age limit."""
+        return layout in self._limits_ns
+
     def due(self, image: Image, now_ns: int) -> Iterator[Batch]:
         """Yield the values that have become stale, once, with the time at which they were last read."""
         if now_ns < self._next_ns:

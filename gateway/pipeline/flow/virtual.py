@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Value
 from gateway.core.quality import BAD, INVALID, NOT_YET_READ, STALE, UNCERTAIN, Quality, of_value, worst
+from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.flow.counters import Count, initial_value, signature_of
 from gateway.pipeline.flow.expressions import CLASSES
 from gateway.pipeline.flow.image import Image, stale_after_ns
@@ -260,6 +261,40 @@ class VirtualTags:
             seen.add(slot)
         if rows:
             yield from self._calculate(steps, self._store_inputs(batch, rows), context)
+
+    def requalify(self, batch: Batch, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
+        """Yield the results for inputs that became stale or current again without being read.
+
+        Tags with a state only follow the quality, because `prev + x` must not count a value twice.
+        """
+        steps = self._steps.get(batch.layout)
+        if steps is None:
+            return
+        steps.latest, changed = None, set[int]()
+        for column, quality in zip(columns_of(batch), map(of_value, batch.quality_column()), strict=True):
+            slot = steps.slot_by_column.get(column)
+            if slot is not None and quality != self._quality[slot] and not self._quality[slot] & BAD:
+                self._quality[slot] = quality
+                changed.add(slot)
+        context = UpdateContext(received_ns, monotonic_ns, Cause.INTEGRITY, Kind.EVENT)
+        for tag in self._tags:
+            if not changed.isdisjoint(tag.slots):
+                if tag.is_stateless:
+                    self._recalculate((tag,), changed, context)
+                else:
+                    self._inherit_staleness(tag, changed)
+        for block in self._blocks:
+            if (result := self._batch(block, changed, context)) is not None:
+                result.source_time_ns, result.time_quality = None, 0
+                yield result
+
+    def _inherit_staleness(self, tag: CalculatedTag, changed: set[int]) -> None:
+        value, quality = self._calculated.get(tag.place, (self._values[tag.place], self._quality[tag.place]))
+        if not quality & BAD:
+            quality = 0 if quality == _STALE else quality & ~STALE
+            for slot in tag.slots:
+                quality = worst(quality, self._quality[slot])
+            self._store(tag, value, quality, changed)
 
     def due(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the results of due scan classes and of tags whose inputs became stale.

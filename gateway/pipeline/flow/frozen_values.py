@@ -1,0 +1,124 @@
+"""Marks the values that stop updating while reading is paused, and restores them afterwards.
+
+Polled values become stale by their age (see `staleness`). The others have no age limit, and their drivers
+can report nothing while the journal is blocked. Each value is marked once, so the records are bounded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, NamedTuple
+
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.point import Layout
+from gateway.core.quality import Quality
+from gateway.core.snapshot import Snapshot
+from gateway.pipeline.flow.batch_rows import item_at
+from gateway.pipeline.flow.image import STALE_GRACE_NS
+
+CATCH_UP_NS: Final = 10_000_000_000  # time for drivers to pass on their backlog, or to report a lost device
+_EXEMPT: Final = q.BAD | q.STALE | q.SUBSTITUTED
+
+
+def as_stale(quality: Quality) -> Quality:
+    """Return the quality of a frozen value."""
+    return q.worst(quality, q.UNCERTAIN | q.STALE)
+
+
+class QualityChange(NamedTuple):
+    """New qualities for some of a layout's current values, by column."""
+
+    snapshot: Snapshot
+    qualities: Mapping[int, Quality]
+
+    def for_image(self) -> list[Batch]:
+        """Return the values with their original times, by which a device's backlog is put in order."""
+        batches, native = list(self.snapshot.told_again(self.qualities)), self.snapshot.native
+        for batch in batches:
+            assert batch.columns is not None
+            batch.kind = Kind.EVENT
+            batch.quality = tuple([self.qualities[column] for column in batch.columns])
+            batch.native = tuple([item_at(native, column) for column in batch.columns])
+        return batches
+
+    def for_receivers(self, wall_ns: int, monotonic_ns: int) -> Batch:
+        """Return the values with the time of the change. They are states, not new events of the device."""
+        values, native = self.snapshot.values, self.snapshot.native
+        return Batch(
+            layout=self.snapshot.layout,
+            columns=tuple(self.qualities),
+            values=tuple([values[column] for column in self.qualities]),
+            quality=tuple(self.qualities.values()),
+            native=tuple([native[at] for at in self.qualities]) if isinstance(native, tuple) else native,
+            kind=Kind.EVENT,
+            cause=Cause.INTEGRITY,
+            received_ns=wall_ns,
+            monotonic_ns=monotonic_ns,
+        )
+
+
+class FrozenValues:
+    """The state of a pause in reading. Times are monotonic unless stated otherwise."""
+
+    def __init__(self) -> None:
+        self.paused_ns: int | None = None  # start of the current pause; the hub clears it
+        self._resumed_ns: int | None = None
+        self._marked_at: tuple[int, int] | None = None  # wall-clock and monotonic time of the latest marks
+        self._originals: dict[Layout, dict[int, tuple[Quality, int]]] = {}  # quality and time of arrival
+        self._checked: dict[Layout, int] = {}  # `Snapshot.change` when the layout was last examined
+
+    def original_quality(self, layout: Layout, column: int) -> Quality | None:
+        """Return the quality that a value had before it was marked, or None if it was not marked."""
+        original = self._originals.get(layout, {}).get(column)
+        return None if original is None else original[0]
+
+    def mark(self, snapshots: Iterable[Snapshot], wall_ns: int, now_ns: int) -> Iterator[QualityChange]:
+        """Yield the values that have become stale. Call it periodically while reading is paused."""
+        if self.paused_ns is None:
+            self.paused_ns = now_ns
+        if now_ns - self.paused_ns < STALE_GRACE_NS:
+            return
+        self._resumed_ns = None
+        for snapshot in snapshots:
+            layout = snapshot.layout
+            if self._checked.get(layout) == snapshot.change:
+                continue
+            self._checked[layout] = snapshot.change
+            view = snapshot.view()
+            originals = {
+                column: (quality, item_at(view.monotonic_ns, column))
+                for column in range(len(layout))
+                if not (quality := item_at(view.quality, column)) & _EXEMPT
+            }
+            if originals:
+                self._marked_at = wall_ns, now_ns
+                self._originals.setdefault(layout, {}).update(originals)
+                yield QualityChange(snapshot, {at: as_stale(old) for at, (old, _) in originals.items()})
+
+    def restore(self, snapshots: Iterable[Snapshot], now_ns: int) -> Iterator[QualityChange]:
+        """Yield the values that their devices have not replaced. Call it periodically while reading.
+
+        A value from the backlog that is dated before the mark is repeated too. Otherwise the mark would
+        remain the newest record in every store that sorts by time.
+        """
+        if self._marked_at is None:
+            return
+        if self._resumed_ns is None:
+            self._resumed_ns = now_ns
+        if now_ns - self._resumed_ns < CATCH_UP_NS:
+            return
+        marked_wall_ns, marked_ns = self._marked_at
+        for snapshot in snapshots:
+            view, originals = snapshot.view(), self._originals.get(snapshot.layout, {})
+            qualities = {}
+            for column in range(len(view.layout)):
+                quality, arrived_ns = item_at(view.quality, column), item_at(view.monotonic_ns, column)
+                source_ns, original = item_at(view.source_ns, column), originals.get(column)
+                if original is not None and (as_stale(original[0]), original[1]) == (quality, arrived_ns):
+                    qualities[column] = original[0]
+                elif arrived_ns >= marked_ns and source_ns is not None and source_ns < marked_wall_ns:
+                    qualities[column] = quality
+            if qualities:
+                yield QualityChange(snapshot, qualities)
+        self._marked_at, self._originals, self._checked = None, {}, {}
