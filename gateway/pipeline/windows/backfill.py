@@ -9,7 +9,7 @@ from typing import Final, Protocol, TypeAlias
 
 import msgspec
 
-from gateway.aio.memory import trim_heap
+from gateway.aio.environment import current_environment
 from gateway.core.history import Bucket, HistoryQuery, Page
 from gateway.core.service import Service
 from gateway.core.time_functions import FunctionCall
@@ -135,7 +135,7 @@ class WindowBackfill(Service[WindowPlan]):
             self._waiting.extend(_merge_queries(windows.missing(self._rows_max)))
             if self._has_queried and not self._waiting:  # all queries are done, so release their memory
                 self._has_queried = False
-                trim_heap()
+                current_environment().trim_heap()
         if self._waiting and self._running is None:
             self._has_queried = True
             self._run_query(self._waiting[0], self._waiting[0].first_query(), {})

@@ -14,6 +14,7 @@ from gateway.core.point import Layout
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN
 from gateway.core.time_functions import FUNCTIONS, upgrade_state
 from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.windows.clock_steps import is_long
 from gateway.pipeline.windows.group import CLOCK_CHECK_NS, SpanGroup
 from gateway.pipeline.windows.interrupted import InterruptedSpan
 from gateway.pipeline.windows.late import LateGroup
@@ -111,8 +112,8 @@ class TimeWindows:
 
     def adopt(self, before: TimeWindows, monotonic_ns: int) -> None:
         """Carry over the state of unchanged tags from the engine that ran before a reload."""
-        wall_ns = monotonic_ns + before._clock_offset_ns
-        pending = list(before.due(wall_ns, monotonic_ns, is_sure=before._is_synchronised))
+        wall_ns = monotonic_ns + self._clock_offset_ns  # `before` may not have noticed a clock step yet
+        pending = list(before.due(wall_ns, monotonic_ns, is_sure=self._is_synchronised))
         if pending:
             self._ready.extend(moved_results(pending, self.plan, before.plan))
             self._due_ns = monotonic_ns
@@ -141,7 +142,6 @@ class TimeWindows:
             if old is not None:
                 old.pack()
         self._backfill_queue.extend(self._groups)
-        self._is_synchronised = before._is_synchronised
 
     def _adopt_sources(self, before: TimeWindows, monotonic_ns: int) -> None:
         """Continue from the values read so far. Otherwise the next scan would count as the first one."""
@@ -207,7 +207,12 @@ class TimeWindows:
             if recorded:
                 self._queue_interrupted_span(group, saved_by_column, stopped_ns, wall_ns)
             last_batch = group.restore(
-                saved_by_column, wall_ns, monotonic_ns, stopped_ns=stopped_ns, from_history=recorded
+                saved_by_column,
+                wall_ns,
+                monotonic_ns,
+                stopped_ns=stopped_ns,
+                from_history=recorded,
+                is_sure=self._is_synchronised,
             )
             group.pack()
             if last_batch is not None:
@@ -309,37 +314,45 @@ class TimeWindows:
 
         `is_sure` is true if the wall clock is synchronised.
         """
-        if abs(wall_ns - monotonic_ns - self._clock_offset_ns) > CLOCK_STEP_NS:
-            for group in self._groups:
-                for result_batch in group.clock_was_set(wall_ns, monotonic_ns):
+        while self._ready:
+            yield self._ready.popleft()
+        is_stepped = abs(wall_ns - monotonic_ns - self._clock_offset_ns) > CLOCK_STEP_NS
+        for group in self._groups if is_stepped or is_sure != self._is_synchronised else ():
+            if is_stepped or (is_long(group.plan.every) and group.start_ns > wall_ns):
+                for result_batch in group.clock_was_set(wall_ns, monotonic_ns, is_sure=is_sure):
                     self._record_finished(group)
                     yield self._with_time_quality(result_batch)
                 group.pack()
+            if is_sure and isinstance(group, SpanGroup):
+                group.unsure_since_ns = None
         self._clock_offset_ns, self._is_synchronised = wall_ns - monotonic_ns, is_sure
         for source in self._sources.values():
             source.clock_offset_ns = self._clock_offset_ns
-        while self._ready:
-            yield self._ready.popleft()
         while self._groups and (next_group := min(self._groups, key=_next)).next_ns <= wall_ns:
             if next_group.end_ns <= wall_ns:
                 self._record_finished(next_group)
+            is_ahead = (
+                next_group.start_ns > wall_ns
+            )  # its start is from another clock, and needs no correction
             batch_or_none = next_group.due(wall_ns, monotonic_ns)
             next_group.pack()
             if batch_or_none is not None:
-                yield self._with_time_quality(batch_or_none)
+                yield self._with_time_quality(batch_or_none, is_final=is_ahead)
         yield from self._completed_batches(wall_ns, monotonic_ns)
         for sliding in self._sliding:
             if sliding.has_early_result and (early := sliding.early_batch(wall_ns, monotonic_ns)) is not None:
                 yield early
         self._schedule_next(wall_ns, monotonic_ns)
 
-    def _with_time_quality(self, batch: Batch) -> Batch:
+    def _with_time_quality(self, batch: Batch, *, is_final: bool = False) -> Batch:
         """Mark the batch's time as a span start, and as unsynchronised if it is, so that the journal can
         correct it.
         """
         if batch.source_time_ns is not None:
             batch.time_quality = (
-                SPAN_START if self._is_synchronised else SPAN_START | UNCERTAIN | CLOCK_NOT_SYNCHRONISED
+                SPAN_START
+                if self._is_synchronised or is_final
+                else SPAN_START | UNCERTAIN | CLOCK_NOT_SYNCHRONISED
             )
         return batch
 

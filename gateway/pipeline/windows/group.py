@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from datetime import tzinfo
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from gateway.core.batch import Batch, Cause, Kind, all_columns
 from gateway.core.clock import NS_PER_S
 from gateway.core.compact_values import compact
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
-from gateway.core.time_functions import carry_state
+from gateway.core.time_functions import State, carry_state, join_states
+from gateway.pipeline.windows.clock_steps import continued_end_ns, is_long, span_ahead, survives_step
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
 from gateway.pipeline.windows.packed_tags import RunningTags
 from gateway.pipeline.windows.plan import SO_FAR_NS, WindowGroup
@@ -32,6 +33,14 @@ from gateway.pipeline.windows.saved import (
 from gateway.pipeline.windows.scans import Source
 
 CLOCK_CHECK_NS: Final = 10 * NS_PER_S  # longest interval between checks for a clock change
+
+
+class _LeftSpan(NamedTuple):
+    """A running figure whose span was ended by a clock step or a restart. `states` are by column."""
+
+    start_ns: int
+    until_ns: int
+    states: Mapping[int, State]
 
 
 class SpanGroup:
@@ -67,6 +76,12 @@ class SpanGroup:
         self.has_early_result = False  # `over`: there is something to publish before the next step
         self._is_true: bool | None = None  # current value of the `while` condition; None if unknown
         self._from_history: Collection[int] = ()  # columns whose next span continues from the history
+        self.unsure_since_ns: int | None = (
+            None  # monotonic start of a run whose clock is not yet synchronised
+        )
+        self._has_earlier_values = False  # the span contains values of an earlier run
+        self._covered_ns = 0  # the latest time that the span reached before a clock step or a restart
+        self._left: _LeftSpan | None = None
         if plan.condition is None:
             self.start_span(wall_ns)
             for running in self.running:
@@ -87,6 +102,7 @@ class SpanGroup:
     def start_span(self, wall_ns: int, *, is_partial: bool = False) -> None:
         """Start the span that contains `wall_ns`."""
         plan = self.plan
+        self._has_earlier_values, self._covered_ns = False, 0
         if plan.every is not None:
             self.start_ns, self.end_ns = plan.every.bounds_ns(wall_ns, self._zone)
         elif plan.over_ns:
@@ -123,9 +139,12 @@ class SpanGroup:
         is_finished = at_ns >= self.end_ns
         batch = self._batch(wall_ns, monotonic_ns, is_finished=is_finished)
         if is_finished:
+            every = self.plan.every
+            was_ahead = every is not None and every.bounds_ns(self.start_ns, self._zone)[1] != at_ns
             # the process was suspended, so values in between are unknown
             has_slept = wall_ns - at_ns > CLOCK_CHECK_NS
-            self.start_span(wall_ns if has_slept else at_ns, is_partial=has_slept)
+            self.start_span(wall_ns if has_slept else at_ns, is_partial=has_slept or was_ahead)
+            self._left = None
         else:
             self.next_ns = self._next_ns(at_ns)
         return batch
@@ -134,13 +153,71 @@ class SpanGroup:
         for source in self.sources:
             source.aggregate_until(monotonic_ns)
 
-    def clock_was_set(self, wall_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """Handle a clock change by splitting the current span. Both parts are partial."""
+    # Clock steps
+
+    def clock_was_set(self, wall_ns: int, monotonic_ns: int, *, is_sure: bool) -> Iterator[Batch]:
+        """Handle a clock change: continue, move or split the current span, which is then partial."""
         self._aggregate_until(monotonic_ns)
-        is_open = self.start_ns != NEVER_NS
+        every, old_ns = self.plan.every, monotonic_ns + self.clock_offset_ns
         for running in self.running:
             running.is_partial = True
-        has_started = monotonic_ns > self.start_ns - self.clock_offset_ns
+        end_ns = continued_end_ns(
+            every,
+            self._zone,
+            start_ns=self.start_ns,
+            left_ns=self.end_ns - old_ns,
+            wall_ns=wall_ns,
+            is_sure=is_sure,
+        )
+        covered_ns = max(self._covered_ns, old_ns)
+        if end_ns is not None:
+            self.clock_offset_ns, self._covered_ns = wall_ns - monotonic_ns, covered_ns
+            self._continue_until(end_ns, wall_ns)
+        else:
+            left = self._left
+            if self._was_read_in_span_of(wall_ns, monotonic_ns):
+                yield from self._move(wall_ns, monotonic_ns)
+            else:
+                self._leave(
+                    self.start_ns, covered_ns, dict(enumerate(map(RunningTag.combined_state, self.running)))
+                )
+                yield from self._split(wall_ns, monotonic_ns)
+            self._rejoin(left)
+        for running in self.running if is_long(every) else ():
+            if isinstance(running, LongRunningTag):
+                running.rewind(wall_ns)
+            if not survives_step(running.function, every, wall_ns - old_ns):
+                running.before = running.state = None
+
+    def _continue_until(self, end_ns: int, wall_ns: int) -> None:
+        self.end_ns = end_ns
+        self.next_ns = self._next_ns(wall_ns)
+
+    def _was_read_in_span_of(self, wall_ns: int, monotonic_ns: int) -> bool:
+        """Return whether a late synchronisation shows that this run's values belong to the new time's span."""
+        every = self.plan.every
+        if self.unsure_since_ns is None or every is None or not is_long(every):
+            return False
+        since_ns = max(self.unsure_since_ns, self.running[0].begins_ns)
+        return every.bounds_ns(wall_ns, self._zone)[0] <= wall_ns - (monotonic_ns - since_ns)
+
+    def _move(self, wall_ns: int, monotonic_ns: int) -> Iterator[Batch]:
+        """Move this run's values to the span of `wall_ns`. Those of earlier runs finish the old span."""
+        has_earlier_values = self._has_earlier_values
+        moved = [tag.state if has_earlier_values else tag.combined_state() for tag in self.running]
+        for running in self.running:
+            running.state = running.first_ns = None
+            running.before = running.before if has_earlier_values else None
+        if has_earlier_values:
+            yield self._batch(wall_ns, monotonic_ns, is_finished=True)
+        self.clock_offset_ns = wall_ns - monotonic_ns
+        self.start_span(wall_ns, is_partial=True)
+        for running, state in zip(self.running, moved, strict=True):
+            running.before = join_states(running.function, running.before, state)
+
+    def _split(self, wall_ns: int, monotonic_ns: int) -> Iterator[Batch]:
+        is_open = self.start_ns != NEVER_NS
+        has_started = monotonic_ns > self.start_ns - self.clock_offset_ns or self._covered_ns
         if is_open and has_started and not self.plan.over_ns:
             yield self._batch(wall_ns, monotonic_ns, is_finished=True)
         self.clock_offset_ns = wall_ns - monotonic_ns
@@ -153,6 +230,24 @@ class SpanGroup:
                 running.spans_until_ns = -1
             if running.function.needs_begins:
                 running.reset_sliding()
+
+    def _leave(self, start_ns: int, until_ns: int, states: Mapping[int, State]) -> None:
+        """Keep a running figure, in case the clock that ends its span is wrong."""
+        if self.plan.so_far and is_long(self.plan.every):
+            self._left = _LeftSpan(start_ns, until_ns, states)
+
+    def _rejoin(self, left: _LeftSpan | None) -> None:
+        """Continue a running figure if the clock has returned to its span."""
+        every = self.plan.every
+        if left is None or every is None or every.bounds_ns(left.start_ns, self._zone)[1] != self.end_ns:
+            return
+        interim = {} if self._left is None or self._left is left else self._left.states
+        for column, state in left.states.items():
+            running = self.running[column]
+            running.before = join_states(running.function, state, interim.get(column, running.before))
+            running.first_ns = None  # the history would repeat what `state` contains
+        self.start_ns, self._covered_ns, self._left = left.start_ns, left.until_ns, None
+        self._has_earlier_values = True
 
     # Condition-based spans
 
@@ -221,7 +316,8 @@ class SpanGroup:
             are_whole = [
                 covered_ns >= length for covered_ns, length in zip(stored.known_ns, lengths, strict=True)
             ]
-            self.running[column].fill(stored.states, are_whole)
+            self.running[column].fill(stored.states, are_whole, keeps_apart=self.unsure_since_ns is not None)
+            self._has_earlier_values |= any(stored.known_ns)
         self.has_early_result = bool(self.plan.over_ns)
         self.pack()
 
@@ -285,8 +381,14 @@ class SpanGroup:
             self.start_ns, self.end_ns, self._is_true = old.start_ns, old.end_ns, old._is_true
             self.next_ns = self._next_ns(self.next_ns) if self.next_ns != NEVER_NS else old.next_ns
         elif self.plan.every is not None and self.end_ns != old.end_ns:
-            return
-        self.start_ns = old.start_ns
+            if not old._covered_ns or old._zone != self._zone:
+                return
+            self.end_ns, self.next_ns = old.end_ns, old.next_ns  # the clock is behind the span
+        self.start_ns, self.unsure_since_ns = old.start_ns, old.unsure_since_ns
+        self._covered_ns, self._has_earlier_values = old._covered_ns, old._has_earlier_values
+        if (left := old._left) is not None:
+            states = {column: left.states.get(before) for column, before in columns.items()}
+            self._left = left._replace(states=states)
         if self.plan.over_ns:  # a new layout has no values yet
             self.has_early_result = old.has_early_result or self.plan.layout is not old.plan.layout
         for column, before in columns.items():
@@ -317,7 +419,7 @@ class SpanGroup:
         return SavedPackedGroup(
             names=names,
             start_ns=self.start_ns,
-            until_ns=monotonic_ns + self.clock_offset_ns,
+            until_ns=max(self._covered_ns, monotonic_ns + self.clock_offset_ns),
             befores=packed[0],
             states=packed[1],
             told=group_result(self._last, self._published, len(self.plan.tags)),
@@ -333,7 +435,7 @@ class SpanGroup:
                 tag=self.plan.layout.points[column].tag,
                 text=running.tag.text,
                 start_ns=self.start_ns,
-                until_ns=monotonic_ns + self.clock_offset_ns,
+                until_ns=max(self._covered_ns, monotonic_ns + self.clock_offset_ns),
                 spans_until_ns=max(until_ns, running.spans_until_ns),
                 state=running.combined_state(),
                 told=self._published_result(column),
@@ -347,6 +449,7 @@ class SpanGroup:
         *,
         stopped_ns: int,
         from_history: Collection[int],
+        is_sure: bool,
     ) -> Batch | None:
         """Continue from the saved tags, by column, and return their last results.
 
@@ -363,7 +466,14 @@ class SpanGroup:
         saved_ns = interrupted_start(
             saved_tags, self.plan.every, self._zone, stopped_ns=stopped_ns, wall_ns=wall_ns
         )
-        if saved_ns is not None and saved_ns != self.start_ns:
+        self.unsure_since_ns = None if is_sure else monotonic_ns
+        ahead = span_ahead(
+            saved_tags, self.plan.every, self._zone, stopped_ns=stopped_ns, wall_ns=wall_ns, is_sure=is_sure
+        )
+        if ahead is not None:
+            self.start_ns = ahead[0]
+            self._continue_until(ahead[1], wall_ns)
+        elif saved_ns is not None and saved_ns != self.start_ns:
             if saved_ns > self.start_ns or not self.plan.so_far:
                 self.start_span(saved_ns, is_partial=True)
                 self.start_ns = saved_ns
@@ -383,6 +493,14 @@ class SpanGroup:
                 running.before, running.unknown_from_ns = saved.state, saved.until_ns
                 running.known_from_ns = monotonic_ns  # a lower bound: the span may end without a value
                 running.is_partial = running.spans is not None
+                self._has_earlier_values = True
+                if is_long(self.plan.every) and saved.until_ns > wall_ns:
+                    self._covered_ns = saved.until_ns
+                    if not survives_step(running.function, self.plan.every, saved.until_ns - wall_ns):
+                        running.before = None
+        first = next(iter(saved_tags.values()), None)
+        if first is not None and first.start_ns != self.start_ns:
+            self._leave(first.start_ns, first.until_ns, {at: tag.state for at, tag in saved_tags.items()})
         return (
             None
             if self.plan.so_far

@@ -21,6 +21,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality, of_value, worst
 from gateway.core.samples import Sample
 from gateway.core.time_functions import FUNCTIONS, State, carry_state, join_states
+from gateway.pipeline.windows.clock_steps import continued_end_ns, span_ahead, survives_step
 from gateway.pipeline.windows.group import CLOCK_CHECK_NS
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
 from gateway.pipeline.windows.open_span import InnerSpanValues, OpenSpan, ReadingValues, SpanValues
@@ -72,6 +73,7 @@ class LateGroup:
         # times of the first values, until the history is queried for the time before
         self._first_ns: dict[int, int] = {}
         self._from_history: Collection[int] = ()  # columns whose next span continues from the history
+        self._covered_ns = 0  # as in `SpanGroup`
         self.next_ns = 0
         self._start_span(wall_ns)
         self._spans[-1].is_partial = wall_ns > self.start_ns
@@ -91,6 +93,7 @@ class LateGroup:
 
     def _start_span(self, wall_ns: int, *, is_partial: bool = False) -> None:
         assert self.plan.every is not None
+        self._covered_ns = 0
         start_ns, end_ns = self.plan.every.bounds_ns(wall_ns, self._zone)
         self._spans.append(self._span(start_ns, end_ns, is_partial=is_partial))
         if len(self._spans) > 1:
@@ -238,10 +241,10 @@ class LateGroup:
             source_time_ns=span.start_ns,
         )
 
-    def clock_was_set(self, wall_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """Handle a clock change by splitting the current span.
+    def clock_was_set(self, wall_ns: int, monotonic_ns: int, *, is_sure: bool) -> Iterator[Batch]:
+        """Handle a clock change by continuing or splitting the current span, which is then partial.
 
-        Both parts are partial; earlier spans are unchanged.
+        Earlier spans are unchanged.
         """
         newest = self._spans[-1]
         until_ns = monotonic_ns + self._clock_offset_ns
@@ -249,8 +252,17 @@ class LateGroup:
             column: (value, quality if quality & BAD else worst(quality, PARTLY_KNOWN))
             for column, (value, quality) in self._results(newest, until_ns).items()
         }
+        end_ns = continued_end_ns(
+            self.plan.every,
+            self._zone,
+            start_ns=newest.start_ns,
+            left_ns=newest.end_ns - until_ns,
+            wall_ns=wall_ns,
+            is_sure=is_sure,
+        )
+        states = {column: self._state(newest, column, until_ns)[0] for column in results}
         newest.published = results
-        if until_ns > newest.start_ns:
+        if end_ns is None and max(until_ns, self._covered_ns) > newest.start_ns:
             yield self._batch(newest, results, wall_ns, monotonic_ns)
         self._clock_offset_ns = wall_ns - monotonic_ns
         self._current_samples = {
@@ -259,8 +271,26 @@ class LateGroup:
         }
         self._spans.clear()
         self._changed_ns = NEVER_NS
-        self._start_span(wall_ns, is_partial=True)
-        self._spans[-1].start_ns = wall_ns
+        if end_ns is None:
+            self._start_span(wall_ns, is_partial=True)
+            self._spans[-1].start_ns = wall_ns
+        else:
+            self._first_ns.clear()
+            self._continue((newest.start_ns, end_ns), states, until_ns=until_ns, wall_ns=wall_ns)
+
+    def _continue(
+        self, bounds_ns: tuple[int, int], states: Mapping[int, State], *, until_ns: int, wall_ns: int
+    ) -> None:
+        """Continue a span from `wall_ns`, with the states that it had reached at `until_ns` by another clock."""
+        span = self._span(wall_ns, max(bounds_ns[1], wall_ns + 1), is_partial=True)
+        span.start_ns, self._covered_ns = bounds_ns[0], max(self._covered_ns, until_ns)
+        span.partial_columns.update(range(len(self.plan.tags)))
+        for column, state in states.items():
+            span.unknown_from_ns[column] = self._covered_ns
+            if survives_step(FUNCTIONS[self.plan.tags[column].function], self.plan.every, wall_ns - until_ns):
+                span.before[column] = state
+        self._spans = deque([span])
+        self._schedule_next()
 
     # Backfill
 
@@ -298,6 +328,9 @@ class LateGroup:
 
     def adopt(self, old: LateGroup, columns: Mapping[int, int]) -> None:
         """Carry over unchanged tags after a reload. `columns` maps new columns to those in `old`."""
+        if old._covered_ns and old.end_ns != self.end_ns and old._zone == self._zone:  # the clock is behind
+            self._continue((old.start_ns, old.end_ns), {}, until_ns=old._covered_ns, wall_ns=self.start_ns)
+        self._covered_ns = old._covered_ns
         newest = self._spans.pop()
         for other in old._spans:
             is_newest = other.end_ns == newest.end_ns
@@ -330,7 +363,7 @@ class LateGroup:
                 tag=self.plan.layout.points[column].tag,
                 text=tag.text,
                 start_ns=newest.start_ns,
-                until_ns=until_ns,
+                until_ns=max(until_ns, self._covered_ns),
                 spans_until_ns=self._until_ns(column),
                 state=self._state(newest, column, until_ns)[0],
                 told=self._published.get(column),
@@ -350,6 +383,7 @@ class LateGroup:
         *,
         stopped_ns: int,
         from_history: Collection[int],
+        is_sure: bool,
     ) -> Batch | None:
         """As `SpanGroup.restore`."""
         self._published = last_results(
@@ -368,6 +402,12 @@ class LateGroup:
             self._spans_until_ns[column] = saved.spans_until_ns
             if saved.start_ns == newest.start_ns:
                 newest.before[column], newest.unknown_from_ns[column] = saved.state, saved.until_ns
+        ahead = span_ahead(
+            saved_tags, self.plan.every, self._zone, stopped_ns=stopped_ns, wall_ns=wall_ns, is_sure=is_sure
+        )
+        if ahead is not None:
+            states = {column: saved.state for column, saved in saved_tags.items()}
+            self._continue(ahead, states, until_ns=next(iter(saved_tags.values())).until_ns, wall_ns=wall_ns)
         return republish_batch(self.plan.layout, self._published, wall_ns, monotonic_ns)
 
 

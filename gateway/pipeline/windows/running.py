@@ -196,13 +196,14 @@ class RunningTag:
     def slide(self, until_ns: int) -> None:
         """Advance an `over` window by one completed step."""
 
-    def fill(self, states: Sequence[State], are_whole: Sequence[bool]) -> None:
+    def fill(self, states: Sequence[State], are_whole: Sequence[bool], *, keeps_apart: bool = False) -> None:
         """Add the history before the first value.
 
-        For `over` there is one state per step, the last ending at that value.
+        For `over` there is one state per step, the last ending at that value. With `keeps_apart`,
+        `state` still has only the values of this run afterwards.
         """
         older = join_states(self.function, self.before, states[-1])
-        if self.function.is_ordered:  # stored events may still be inserted in between
+        if self.function.is_ordered or keeps_apart:  # stored events may still be inserted in between
             self.before = older
         else:
             self.before, self.state = None, join_states(self.function, older, self.state)
@@ -262,6 +263,12 @@ class LongRunningTag(RunningTag):
             self.spans_until_ns = max(self.spans_until_ns, self.spans.until_ns)
             self.spans = InnerSpans(self.function, self.span_s)
 
+    def rewind(self, wall_ns: int) -> None:
+        """Accept inner spans whose times repeat earlier ones, because the clock was set back to `wall_ns`."""
+        if self.spans is not None and wall_ns <= max(self.spans_until_ns, self.spans.until_ns):
+            self.before, self.spans = self.combined_state(), InnerSpans(self.function, self.span_s)
+            self.spans_until_ns = -1
+
     def reset_sliding(self) -> None:
         """As `RunningTag.reset_sliding`."""
         if self.sliding is not None:
@@ -279,10 +286,10 @@ class LongRunningTag(RunningTag):
             self.sliding.add(self.state)
             self.state = carry_state(self.function, self.state, is_stale=bool(self.quality & LEVEL_MASK))
 
-    def fill(self, states: Sequence[State], are_whole: Sequence[bool]) -> None:
+    def fill(self, states: Sequence[State], are_whole: Sequence[bool], *, keeps_apart: bool = False) -> None:
         """As `RunningTag.fill`."""
         if self.sliding is None:
-            super().fill(states, are_whole)
+            super().fill(states, are_whole, keeps_apart=keeps_apart)
             return
         *older, head = states
         *were_whole, is_whole = are_whole
