@@ -40,6 +40,7 @@ class Intervention(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     why: str = ""
     since_ns: int
     until_ns: int | None = None  # expiry by the gateway's wall clock; None means until released
+    is_time_uncertain: bool = False  # `until_ns` is from a clock that was not synchronised
 
     @property
     def overrides_value(self) -> bool:

@@ -29,6 +29,7 @@ from gateway.pipeline.commands.interventions import (
     format_time,
     is_substitutable,
 )
+from gateway.pipeline.commands.override_expiry import OverrideExpiry
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.translate.command_value import InvalidPayloadError, value_from_text
 from gateway.pipeline.translate.payload import rfc3339
@@ -57,6 +58,7 @@ ACTIVE_OVERRIDES: Final = Bound(
     lost="refused",
 )
 GATEWAY: Final = "gateway"  # actor recorded in the audit when an override expires
+_REDATE_RETRY_NS: Final = 60_000_000_000
 _KINDS: Final = {
     "substitute": Kind.SUBSTITUTED,
     "block": Kind.OUT_OF_SERVICE,
@@ -92,7 +94,8 @@ class ManualOverrides(Part):
         self._run_in_thread = run_in_thread
         self._launch = launch
         self._lock = asyncio.Lock()
-        self._ends_ns: dict[Intervention, int] = {}  # expiry times on the monotonic clock
+        self._expiry: Final = OverrideExpiry(clock)
+        self._redate_ns = 0  # monotonic time of the next attempt after a failure
         self._active = Interventions()
         self._overflows = 0
         self.load_error = ""  # why the stored overrides could not be read at startup
@@ -103,7 +106,8 @@ class ManualOverrides(Part):
         If that fails, all commands are blocked until an operator releases all tags.
         """
         try:
-            self._set_active(self._file.read())
+            self._active = self._file.read()
+            self._expiry.restore(self._active.all())
         except StorageError as error:
             self.load_error = str(error)
             _log.error(
@@ -140,11 +144,27 @@ class ManualOverrides(Part):
         return (ACTIVE_OVERRIDES.at(len(self._active), INTERVENTIONS_MAX, self._overflows),)
 
     def expire(self) -> None:
-        """Release the overrides that have expired. Called every second."""
-        now_ns = self._clock.monotonic_ns()
-        expired = [intervention for intervention, end_ns in self._ends_ns.items() if end_ns <= now_ns]
-        if expired and not self._lock.locked():
+        """Release the overrides that have expired, and correct the times of others. Called every second."""
+        if self._lock.locked():
+            return
+        active = self._active.all()
+        if expired := list(filter(self._expiry.has_expired, active)):
             self._launch("expire overrides", self._release_expired(expired))
+        elif self._clock.monotonic_ns() >= self._redate_ns and any(
+            self._expiry.correction_ns(intervention) is not None for intervention in active
+        ):
+            self._launch("redate overrides", self._redate())
+
+    async def _redate(self) -> None:
+        """Store the end times by the clock as it is now set, because a restart depends on them."""
+        async with self._lock:
+            try:
+                await self._change(Interventions(map(self._expiry.redate, self._active.all())), [])
+            except StorageError as error:
+                self._redate_ns = self._clock.monotonic_ns() + _REDATE_RETRY_NS
+                _log.warning(
+                    "cannot store the corrected end times of overrides", extra={"reason": str(error)}
+                )
 
     # OperatorSource
 
@@ -208,11 +228,13 @@ class ManualOverrides(Part):
             why=request.why,
             since_ns=now_ns,
             until_ns=None if request.for_ns is None else now_ns + request.for_ns,
+            is_time_uncertain=request.for_ns is not None and not self._clock.is_synchronised(),
         )
         interventions = self._active.with_added(new)
         if len(interventions) > INTERVENTIONS_MAX:
             self._overflows += 1
             raise _OverrideRejectedError(409, f"too many manual overrides: the limit is {INTERVENTIONS_MAX}")
+        self._expiry.start(new)
         await self._change(interventions, [_line(new, new.kind.value, by=new.by, why=new.why, now_ns=now_ns)])
 
     async def _release(self, request: OverrideRequest) -> None:
@@ -261,25 +283,17 @@ class ManualOverrides(Part):
         try:
             await self._run_in_thread(partial(self._file.write, interventions))
         except StorageError:
+            self._expiry.retain(self._active.all())
             for line in lines:
                 undone = msgspec.structs.replace(line, did=f"not {line.did}: it could not be stored")
                 await self._run_in_thread(partial(self._audit.intervene, undone))
             raise
-        self._set_active(interventions)
+        self._active = interventions
+        self._expiry.retain(interventions.all())
         self.apply_to_hub()
         for line in lines:
             action = ACTION_LABELS.get(line.did, line.did)
             _log.warning("manual override changed", extra={"tag": line.tag, "action": action, "by": line.by})
-
-    def _set_active(self, interventions: Interventions) -> None:
-        self._active = interventions
-        wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
-        previous_ends = self._ends_ns
-        self._ends_ns = {
-            intervention: previous_ends.get(intervention, now_ns + intervention.until_ns - wall_ns)
-            for intervention in interventions.all()
-            if intervention.until_ns is not None
-        }
 
     def _view(self, intervention: Intervention) -> InterventionView:
         return InterventionView(

@@ -45,9 +45,10 @@ USER = getpass.getuser()
 class Setup:
     """A `ManualOverrides` with a hub, an audit log and a disk."""
 
-    def __init__(self, state: Path) -> None:
+    def __init__(self, state: Path, *, offset_s: int = 0, is_synchronised: bool = True) -> None:
         self.state = state
         self.rig = Rig(stream("all", D), layouts=(D,))
+        self.set_clock(offset_s, is_synchronised=is_synchronised)
         self.rig.put(D, 1.5, 1, b"x")
         self.audit = Audit(RealFileSystem(), state / "audit")
         self.audit.open(0)
@@ -62,6 +63,18 @@ class Setup:
         )
         self.setup.open()
         self.setup.apply_to_hub()
+
+    def set_clock(self, offset_s: int, *, is_synchronised: bool = True) -> None:
+        """Set the wall clock, relative to the monotonic clock."""
+        clock: Any = self.rig.clock
+        clock.wall_ns, clock.is_synchronised = lambda: clock.now_ns + offset_s * S, lambda: is_synchronised
+
+    async def is_active_after(self, seconds: int) -> bool:
+        """Advance the clock, and return whether any override remains."""
+        self.rig.clock.now_ns += seconds * S
+        self.setup.expire()
+        await self.wait_for_tasks()
+        return bool(self.setup.status())
 
     async def _run(self, work: Callable[[], None]) -> None:
         await asyncio.to_thread(work)
@@ -238,11 +251,60 @@ def test_clock_step_does_not_expire_an_override_early(tmp_path: Path) -> None:
         await execute_request(setup, override_request("inhibit", "d/mode"))
         setup.rig.clock.now_ns += 59 * S
         setup.setup.expire()
-        assert not setup.tasks
+        await setup.wait_for_tasks()
+        assert setup.value_and_quality("t") == (9.0, SUBSTITUTED_QUALITY)
         setup.rig.clock.now_ns += S
         setup.setup.expire()
         await setup.wait_for_tasks()
         assert setup.value_and_quality("t") == (1.5, 0)
+        setup.audit.close()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("action", "wrong_s", "synchronises", "left_s"),
+    [
+        ("substitute", -3000, True, 15),
+        ("inhibit", -3000, True, 15),
+        ("substitute", -3000, False, 20),
+        ("inhibit", 3000, True, 15),
+        ("block", 3000, False, 20),
+    ],
+)
+def test_override_ends_on_time_after_a_boot_with_a_wrong_clock(
+    tmp_path: Path, action: str, wrong_s: int, left_s: int, *, synchronises: bool
+) -> None:
+    async def main() -> None:
+        setup = Setup(tmp_path, offset_s=10_000)
+        value = "1" if action == "substitute" else None
+        await execute_request(setup, override_request(action, "d/mode", value=value, for_ns=20 * S))
+        setup.audit.close()
+        setup = Setup(tmp_path, offset_s=10_005 + wrong_s, is_synchronised=False)
+        assert await setup.is_active_after(1)
+        if synchronises:
+            setup.set_clock(10_005)
+        assert await setup.is_active_after(left_s - 2)
+        assert not await setup.is_active_after(1)
+        setup.audit.close()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(("synchronises", "left_s"), [(True, 15), (False, 20)])
+def test_inhibit_that_was_set_with_a_wrong_clock_survives_a_restart(
+    tmp_path: Path, left_s: int, *, synchronises: bool
+) -> None:
+    async def main() -> None:
+        setup = Setup(tmp_path, is_synchronised=False)
+        await execute_request(setup, override_request("inhibit", "d/mode", for_ns=20 * S))
+        if synchronises:
+            setup.set_clock(10_000)
+        assert await setup.is_active_after(5)
+        setup.audit.close()
+        setup = Setup(tmp_path, offset_s=10_005)
+        assert await setup.is_active_after(left_s - 1)
+        assert not await setup.is_active_after(1)
         setup.audit.close()
 
     asyncio.run(main())
