@@ -117,6 +117,7 @@ class Iec104Driver:
         )
         self._has_pending_requests = False  # whether a station has outstanding requests
         self._tested_ns = 0  # when the last test frame was sent because of an outstanding request
+        self._started_ns = 0  # when data transfer last started
         self._last_received_ns: int | None = None  # arrival time of the last ASDU on the active connection
 
     # Lifecycle
@@ -235,7 +236,7 @@ class Iec104Driver:
             return
         self._active = None
         now_ns = self._clock.monotonic_ns()
-        is_quiet = self._is_flowing and now_ns - (self._last_received_ns or 0) > IDLE_NS
+        is_quiet = self._is_flowing and now_ns - (self._last_received_ns or self._started_ns) > IDLE_NS
         if is_quiet and reason == CLOSED_BY_PEER and not connection.is_closing:
             connection.endpoint.reopen(Reopen.AT_ONCE)  # many stations close idle connections
         self._end_flow()
@@ -300,7 +301,7 @@ class Iec104Driver:
     def _start_data_transfer(self, connection: Connection, now_ns: int) -> None:
         connection.endpoint.mark_established()
         self._is_flowing = self._reports.deadlines_changed = True
-        self._last_received_ns, self._tested_ns = None, now_ns
+        self._last_received_ns, self._tested_ns, self._started_ns = None, now_ns, now_ns
         for station in self.stations.values():
             self._lost.heard(station.intake)
         self._writer.on_transfer_start()

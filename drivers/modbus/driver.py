@@ -269,13 +269,14 @@ class ModbusDriver:
             in_flight = self.session.in_flight
             is_busy = in_flight > 0 or bool(self._queue)
             reopen = self._connections.record_close(in_flight=in_flight, is_busy=is_busy)
+            made_progress = self._connections.made_progress(in_flight=in_flight)
+            if reopen is not None and not self.endpoint.reopen(reopen, made_progress=made_progress):
+                reopen = None
         if reopen is None:
             if self._connections is not None and self._connections.is_unanswered:
                 reason = f"{reason} without a response; the device may accept only one client"
                 self.endpoint.set_loss_reason(reason)
             self._mark_link_lost(reason)
-        else:
-            self.endpoint.reopen(reopen)
 
     def _mark_link_lost(self, reason: str) -> None:
         """Mark the link as lost: fail all queued requests and report every point as bad."""

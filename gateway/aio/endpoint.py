@@ -19,6 +19,8 @@ from gateway.core.components import ListenerLoad
 from gateway.core.driver import LinkState as LinkState  # noqa: PLC0414
 
 STABLE_NS: Final = 5_000_000_000  # a connection that lasted this long resets the backoff
+_BRIEF_NS: Final = 1_000_000_000  # a shorter connection that achieved nothing was futile
+_FUTILE_MAX: Final = 3  # consecutive futile connections that may be reopened without the backoff
 _CLOSE_TIMEOUT_S: Final = 1.0
 STOPPING: Final = "stopping"
 
@@ -98,6 +100,8 @@ class Endpoint:
         self._restored_when: Final = back
         self._log: Final = LinkLog(name, opener.address)
         self._reopen: Reopen | None = None  # set from an expected close until the next connection
+        self._opened_ns = 0
+        self._futile = 0
         self._demand: Final = asyncio.Event()
         self._skip_backoff: Final = asyncio.Event()
         self._task: asyncio.Task[object] | None = None
@@ -178,14 +182,21 @@ class Endpoint:
         if self._pump is not None:
             self._pump.drop(reason)
 
-    def reopen(self, when: Reopen) -> None:
+    def reopen(self, when: Reopen, *, made_progress: bool = False) -> bool:
         """Mark the close as expected. The owner calls this from its link-down callback.
 
-        The link counts as up, and nothing is logged, until a reconnect attempt fails.
+        The link counts as up, and nothing is logged, until a reconnect attempt fails. Return False,
+        and treat the close as a loss, if the peer keeps closing new connections. `made_progress` exempts a
+        connection that did useful work, such as answering a request.
         """
+        if made_progress:
+            self._futile = 0
+        elif when is Reopen.AT_ONCE and self._futile > _FUTILE_MAX:
+            return False
         self._reopen = when
         self._demand.clear()
         self.state = LinkState.UP
+        return True
 
     def set_loss_reason(self, reason: str) -> None:
         """Replace the reason for the loss with a more precise one.
@@ -284,11 +295,13 @@ class Endpoint:
 
     def _on_ending(self, reason: str) -> None:
         """Record that the link is down and why, before the owner is notified."""
+        is_brief = self._clock.monotonic_ns() - self._opened_ns < _BRIEF_NS
+        self._futile = self._futile + 1 if is_brief else 0
         self.state = LinkState.DOWN
         self.last_error = reason
 
     def _adopt(self, pump: Pump) -> None:
-        self._pump = pump
+        self._pump, self._opened_ns = pump, self._clock.monotonic_ns()
         self._reopen = None
 
     def _record_down(self, reason: str) -> None:

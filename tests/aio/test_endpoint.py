@@ -291,6 +291,25 @@ def test_expected_disconnect_reopens_without_log_or_backoff(
     run_endpoint(script)
 
 
+@pytest.mark.parametrize("made_progress", [False, True])
+def test_futile_connections_get_the_backoff_whatever_the_owner_expects(*, made_progress: bool) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
+        def react(what: tuple[object, ...]) -> None:
+            if what[0] == "down":
+                endpoint.reopen(Reopen.AT_ONCE, made_progress=made_progress)
+
+        owner.react = react
+        for _ in range(100):
+            await asyncio.sleep(0.1)
+            if world.wire.is_open:
+                world.wire.close_by_peer()
+        assert len(world.wires) == 100 if made_progress else len(world.wires) < 12
+
+    run_endpoint(script)
+
+
 # --- real sockets -------------------------------------------------------------------------------------------
 
 

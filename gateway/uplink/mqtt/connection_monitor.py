@@ -96,7 +96,7 @@ class ConnectionMonitor:
             self._endpoint.reset_backoff()
             if has_forbidden and self._immediate_reconnects < IMMEDIATE_RECONNECTS_MAX:
                 self._immediate_reconnects += 1
-                self._endpoint.reopen(Reopen.AT_ONCE)
+                self._endpoint.reopen(Reopen.AT_ONCE, made_progress=True)
         if is_explained or lived_ns >= STABLE_NS or not reason.startswith(BY_PEER):
             self._short_links = 0
             return

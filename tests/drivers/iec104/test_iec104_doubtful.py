@@ -276,3 +276,19 @@ def test_stall_during_interrogation_soon_turns_all_points_bad() -> None:
         assert set(rig.shown.points.values()) == {(None, "bad/comm-lost")}
 
     driven(site(), script)
+
+
+def test_station_that_confirms_the_start_and_closes_is_reconnected_with_the_backoff() -> None:
+    async def script(rig: Rig) -> None:
+        def close(_asdu: Asdu) -> list[Asdu]:
+            asyncio.get_running_loop().call_later(0.02, rig.station.network.wire.close_by_peer)
+            return []
+
+        rig.station.answers = close
+        await asyncio.sleep(0.4)
+        assert len(rig.station.network.wires) == 1
+        await asyncio.sleep(20)
+        assert len(rig.station.network.wires) <= 6
+        assert set(rig.shown.points.values()) == {(None, "bad/comm-lost")}
+
+    driven(site(), script, station=with_values)

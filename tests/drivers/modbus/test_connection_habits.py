@@ -576,3 +576,23 @@ def test_read_now_reconnects_immediately() -> None:
         assert rig.shown.points["d/a"] == (7, "good")
 
     driven(LINK % "" + ONE, script, plc=plc)
+
+
+def test_peer_that_closes_after_part_of_a_response_is_down_and_not_flooded() -> None:
+    plc = Plc()
+
+    def close(device: Plc, request: Request) -> bytes:
+        asyncio.get_running_loop().call_later(0.05, device.network.wire.close_by_peer)
+        return device.normal_response(request)[:3]
+
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(3.5)
+        plc.reply = close
+        await asyncio.sleep(60)
+        assert len(plc.network.wires) < 15
+        assert rig.shown.points["d/a"] == (None, "bad/comm-lost")
+        plc.reply = Plc.normal_response
+        await asyncio.sleep(61)
+        assert rig.shown.points["d/a"] == (7, "good")
+
+    driven(LINK % "" + ONE, script, plc=plc)
