@@ -14,6 +14,7 @@ from gateway.pipeline.bridges.route import Route
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.plan import compile_rule
 from gateway.pipeline.translate.rule import RuleSpec
+from gateway.uplink.sparkplug.dead_store import decode_records, encode_records
 from tests.pipeline.flow.hub_rig import Rig, layout, stream
 
 UNSYNCHRONISED = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
@@ -82,3 +83,13 @@ def test_bridge_ignores_the_flag_because_it_writes_no_timestamp() -> None:
     route = Route(source=LAYOUT.points[0], target=target)
     assert route.convert(1, UNSYNCHRONISED) == (1, 0)
     assert route.convert(1, UNSYNCHRONISED | q.BLOCKED) == (None, 1)
+
+
+def test_sparkplug_sends_the_corrected_time_also_after_storing_a_record() -> None:
+    dated = q.UNCERTAIN | q.DATED_LATER
+    corrected = Batch(layout=LAYOUT, values=(1, 2), received_ns=5, dated_ns=TIME_NS, time_quality=dated)
+    expected = Batch(layout=LAYOUT, values=(1, 2), received_ns=TIME_NS, time_quality=dated)
+    [(_, stored)] = decode_records(encode_records({((1, 1), "all"): corrected}))
+    columns = MetricColumns(LAYOUT, (1, 2))
+    for batch in (corrected, stored):
+        assert columns.data(batch, historical=True) == columns.data(expected, historical=True)
