@@ -1,0 +1,93 @@
+"""Simulate the lives of generated sites, and shrink one story for each kind of failure."""
+
+from __future__ import annotations
+
+import argparse
+import multiprocessing
+import time
+from collections import defaultdict
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+
+from tests.simulation.gateway.generator import STEPS, generate
+from tests.simulation.gateway.oracle.timeline import Violation
+from tests.simulation.gateway.runner import run
+from tests.simulation.gateway.shrinker import Shrinker
+from tests.simulation.gateway.story import Story
+from tests.simulation.gateway.trace import Trace
+
+SHRUNK_KINDS_MAX = 5
+
+
+def main(arguments: list[str]) -> int:
+    """Run the command. Return 1 if a law was broken."""
+    parser = argparse.ArgumentParser(prog="script/simulate gateway", description=__doc__)
+    task = parser.add_mutually_exclusive_group(required=True)
+    task.add_argument("--seeds", type=int, metavar="N", help="number of stories to generate")
+    task.add_argument("--story", nargs="+", metavar="FILE|SEED", help="run these stories")
+    parser.add_argument("--start", type=int, default=0, metavar="S", help="first seed")
+    parser.add_argument("--steps", type=int, default=STEPS, help="length of each story")
+    parser.add_argument("--jobs", type=int, default=1, help="number of processes")
+    parser.add_argument("--shrink", type=int, default=60, metavar="RUNS", help="limit for each kind; 0: off")
+    parser.add_argument(
+        "--with", dest="parts", nargs="+", default=[], help="skip sites that lack these parts"
+    )
+    parser.add_argument("--first", action="store_true", help="stop at the first failure")
+    parser.add_argument("--trace", action="store_true", help="print all observations")
+    args = parser.parse_args(arguments)
+    stories = [
+        generate(int(source), args.steps) if source.isdigit() else Story.parse(Path(source).read_text())
+        for source in args.story or map(str, range(args.start, args.start + args.seeds))
+    ]
+    stories = [story for story in stories if story.site.keys() >= set(args.parts)]
+    failures: dict[str, list[tuple[Story, Violation]]] = defaultdict(list)
+    done, failed, total_s = 0, 0, 0.0
+    with ExitStack() as stack:
+        apply = map
+        if args.jobs > 1:
+            apply = stack.enter_context(multiprocessing.get_context("spawn").Pool(args.jobs)).imap
+        for story, violations, cpu_s in apply(partial(_try, prints_trace=args.trace), stories):
+            done, failed, total_s = done + 1, failed + bool(violations), total_s + cpu_s
+            for violation in violations:
+                if violation.kind not in failures:
+                    print(f"seed {story.seed}: {violation.kind}: {violation.detail}", flush=True)
+                failures[violation.kind].append((story, violation))
+            if failed and args.first:
+                break
+    for cases in list(failures.values())[: SHRUNK_KINDS_MAX if args.shrink else 0]:
+        print(_shrink(*min(cases, key=lambda case: len(case[0].site)), runs_max=args.shrink), flush=True)
+    for kind, cases in failures.items():
+        print(f"{len(cases):5} x {kind}: seeds", *(story.seed for story, _ in cases[:8]))
+    print(f"simulate: gateway, {done} stories, {total_s / max(1, done):.2f} s of CPU each, {failed} failed")
+    return 1 if failed else 0
+
+
+def _try(story: Story, *, prints_trace: bool) -> tuple[Story, list[Violation], float]:
+    started_s = time.process_time()
+    trace, violations = run(story)
+    if prints_trace:
+        print(story, *_describe(trace), f"digest {trace.digest()}", sep="\n")
+    return story, violations, time.process_time() - started_s
+
+
+def _shrink(story: Story, violation: Violation, *, runs_max: int) -> str:
+    """Return the text of the shrunk story, with its violation as a comment."""
+    seen = [violation]
+
+    def fails(candidate: Story) -> bool:
+        same = [other for other in run(candidate)[1] if other.kind == violation.kind]
+        seen.extend(same)
+        return bool(same)
+
+    shrunk = Shrinker(story, fails, runs_max=runs_max).shrink()
+    return f"\n# {violation.kind}: {seen[-1].detail.strip().splitlines()[-1]}\n{shrunk}"
+
+
+def _describe(trace: Trace) -> list[str]:
+    rows = [(at_s, f"Step {step}") for at_s, step in trace.steps]
+    rows += [(value.made_s, str(value)) for value in trace.values.values()]
+    rows += [(run.from_s, str(run)) for run in trace.runs]
+    for item in (*trace.clock, *trace.arrivals, *trace.logs, *trace.notes, *trace.samples):
+        rows.append((item.at_s, " ".join([type(item).__name__, *map(str, item[1:])])))
+    return [f"{at_s:9.3f} {text}" for at_s, text in sorted(rows, key=lambda row: row[0])]

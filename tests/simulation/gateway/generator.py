@@ -1,0 +1,47 @@
+"""Generates a story from a seed.
+
+Each seed uses a random subset of the parts and of their faults (swarm testing). That keeps sites small, and
+lets the chosen faults overlap often.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+from tests.simulation.gateway.catalogue import PARTS, is_complete
+from tests.simulation.gateway.story import Site, Story
+
+STEPS = 20
+WAITS_S = (0.003, 0.05, 0.4, 1, 2, 2, 5, 5, 12, 12, 25, 50)
+
+
+def generate(seed: int, length: int = STEPS) -> Story:
+    dice = Random(seed)
+    site = _choose_site(dice)
+    active = [PARTS[name] for name in site if dice.random() < 0.7 and PARTS[name].episodes(dice, site)]
+    active = active or [PARTS["gateway"]]
+    steps: list[str] = []
+    unfinished: list[list[str]] = []
+    while len(steps) < length:
+        if not (steps and steps[-1].startswith("wait")) and dice.random() < 0.7:
+            steps.append(f"wait {dice.choice(WAITS_S)}")
+            continue
+        if dice.random() < 0.2 * len(unfinished):
+            episode = unfinished.pop(dice.randrange(len(unfinished)))
+        else:
+            (part,) = dice.choices(active, [part.weight for part in active])
+            episode = dice.choice(part.episodes(dice, site))
+        steps.append(episode[0])
+        if episode[1:]:
+            unfinished.append(episode[1:])
+    return Story(seed, site, tuple(steps))
+
+
+def _choose_site(dice: Random) -> Site:
+    while True:
+        site: Site = {}
+        for name, part in PARTS.items():
+            if dice.random() < part.share and part.fits(site):
+                site[name] = part.choose(dice, site)
+        if is_complete(site):
+            return site

@@ -1,0 +1,170 @@
+"""The gateway never loses a value that it accepted, and accounts for each one that it may drop."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterator
+
+from tests.simulation.gateway.oracle.timeline import COMMIT_S, RECOVERY_S, Timeline, Violation
+from tests.simulation.gateway.trace import Value
+
+CONFIGURED_DROPS = {"expired", "thinned"}
+COMPACTION_S = 75
+FILES_PER_LIMIT = 32  # a history with `max` has files of this fraction of it
+
+
+def undelivered(timeline: Timeline, name: str) -> list[Value]:
+    """Return the values that were accepted for a receiver before the last repair, and have not arrived."""
+    trace = timeline.trace
+    receiver, arrived = trace.receivers[name], timeline.first_arrivals[name]
+    return [
+        value
+        for number, value in trace.values.items()
+        if number not in arrived
+        and value.tag in receiver.tags
+        and value.made_s <= trace.healed_s
+        and timeline.accepted_s(value, spills=receiver.spills) < math.inf
+        and _is_reported(timeline, value, receiver.min_s)
+    ]
+
+
+def _is_reported(timeline: Timeline, value: Value, min_s: float) -> bool:
+    """Return whether `report` certainly selects a value: it stayed current for the minimum interval."""
+    if not min_s:
+        return True
+    from_s = value.sent_s[0]
+    to_s = from_s + min_s + COMMIT_S
+    return (
+        to_s < value.replaced_s < math.inf
+        and timeline.is_calm(timeline.trace.tags[value.tag].device, from_s, to_s)
+        and not timeline.may_pause(from_s, to_s)
+    )
+
+
+def accepted_values_arrive(timeline: Timeline) -> Iterator[Violation]:
+    """Each accepted value arrives, unless its receiver's own limit was reached and the drop was counted."""
+    trace = timeline.trace
+    for name, receiver in trace.receivers.items():
+        if receiver.kind == "history":
+            continue
+        missing = undelivered(timeline, name)
+        for value in missing:
+            if not _may_drop(timeline, name, value):
+                yield Violation(f"value lost for {name}", f"{value}, one of {len(missing)}")
+        # Events can share a record, but two polled values of one tag cannot.
+        polled = Counter(value.tag for value in missing if trace.tags[value.tag].scan_s)
+        records = max(polled.values(), default=min(1, len(missing)))
+        if receiver.full != "thin" and (counted := _dropped(timeline, name)) < records:
+            yield Violation(f"drop not counted for {name}", f"{counted} of {records} records: {missing[0]}")
+
+
+def _may_drop(timeline: Timeline, name: str, value: Value) -> bool:
+    receiver, end_s = timeline.trace.receivers[name], timeline.trace.runs[-1].to_s
+    if receiver.full != "block" and timeline.may_overflow(
+        name, end_s, 0 if receiver.full == "thin" else value.made_s
+    ):
+        return True
+    if timeline.running_s(value.made_s, end_s) < receiver.keep_s:
+        return False
+    accepted_s = timeline.accepted_s(value)
+    return not timeline.is_calm(name, accepted_s - COMMIT_S, accepted_s + COMMIT_S) or timeline.may_pause(
+        value.made_s, accepted_s
+    )
+
+
+def _dropped(timeline: Timeline, name: str) -> int:
+    """Return the sum of the last counts of all runs."""
+    last = {
+        (timeline.run_at(sample.at_s).from_s, account["name"]): account["dropped"]
+        for sample, account in timeline.accounts(name)
+    }
+    return sum(last.values())
+
+
+def accounts_balance(timeline: Timeline) -> Iterator[Violation]:
+    """Each receiver has an account that balances at all times, and each drop has a cause in the story."""
+    trace = timeline.trace
+    for name in trace.receivers.keys() - set(map(timeline.owner, trace.samples[-1].accounts)):
+        yield Violation(f"no account for {name}", str(trace.samples[-1].accounts))
+    for sample in trace.samples:
+        for account in sample.accounts:
+            name, detail = timeline.owner(account), f"at {sample.at_s:.1f} s: {account}"
+            terms = [account[term] for term in ("delivered", "waiting", "set_aside", "dropped")]
+            by_reason = account["dropped_by"]
+            if min(terms) < 0 or sum(terms) != account["accepted"] or sum(by_reason.values()) != terms[-1]:
+                yield Violation(f"account of {name} does not balance", detail)
+            for reason, count in by_reason.items():
+                if count and not _has_cause(timeline, name, reason, sample.at_s):
+                    yield Violation(f"{name} drops as {reason} without cause", detail)
+
+
+def _has_cause(timeline: Timeline, name: str, reason: str, at_s: float) -> bool:
+    receiver = timeline.trace.receivers.get(name)
+    if receiver is None:
+        return False
+    return {
+        "expired": timeline.running_s(0, at_s) >= receiver.keep_s,
+        "buffer_full": receiver.full != "block" and timeline.may_overflow(name, at_s),
+        "thinned": receiver.full == "thin" and timeline.may_overflow(name, at_s),
+        "disk_full": receiver.kind == "history" and bool(timeline.faults("disk", 0, at_s)),
+    }.get(reason, False)
+
+
+def losses_are_reported(timeline: Timeline) -> Iterator[Violation]:
+    """A drop that the user did not configure is logged, and stays in the health report across restarts."""
+    trace = timeline.trace
+    for name in trace.receivers:
+        losses = [
+            s for s, account in timeline.accounts(name) if account["dropped_by"].keys() - CONFIGURED_DROPS
+        ]
+        if not losses:
+            continue
+        lost_s = losses[0].at_s
+        if not any(name in log.message and "dropped" in log.message for log in trace.logs):
+            yield Violation(f"loss of {name} is not logged", f"it was counted by {lost_s:.1f} s")
+        until_s = math.inf if timeline.stored_s(lost_s) < math.inf else timeline.run_at(lost_s).to_s
+        until_s = min([until_s, *(note.at_s for note in trace.noted("losses acknowledged"))])
+        for sample in trace.samples:
+            is_named = any(name in warning and "dropped" in warning for warning in sample.warnings)
+            if lost_s + 1 < sample.at_s < until_s and not is_named:
+                yield Violation(
+                    f"loss of {name} is not in health", f"at {sample.at_s:.1f} s: {sample.warnings}"
+                )
+
+
+def history_is_complete(timeline: Timeline) -> Iterator[Violation]:
+    """A query finds each accepted value within `keep` and `max`, unless a full disk caused a counted drop."""
+    trace = timeline.trace
+    for note in trace.noted("query", "history"):
+        started_s, numbers = note.data
+        for number in sorted(trace.values.keys() - set(numbers)):
+            value = trace.values[number]
+            if (
+                timeline.accepted_s(value) < started_s
+                and timeline.running_s(value.made_s, note.at_s) < trace.receivers["history"].keep_s
+                and not timeline.may_overflow("history", note.at_s, value.made_s)
+                and not (timeline.faults("disk", value.made_s, note.at_s) and _dropped(timeline, "history"))
+            ):
+                yield Violation("value missing from history", f"at {note.at_s:.1f} s: {value}")
+
+
+def history_is_compacted(timeline: Timeline) -> Iterator[Violation]:
+    """Complete files are compacted, even while a receiver with a small backlog is absent."""
+    trace = timeline.trace
+    history = trace.receivers.get("history")
+    for sample in trace.samples if history else ():
+        from_s = sample.at_s - COMPACTION_S
+        large = [value for value in trace.values.values() if value.size and value.acknowledged_s < from_s]
+        if (
+            sum(value.size for value in large) > 4 * history.max_bytes / FILES_PER_LIMIT
+            and timeline.running_s(0, sample.at_s) < history.keep_s
+            and timeline.run_at(sample.at_s).from_s < from_s
+            and not timeline.faults("disk", 0, sample.at_s)
+            and not any(
+                large[0].tag in receiver.tags and timeline.faults(name, from_s - RECOVERY_S, sample.at_s)
+                for name, receiver in trace.receivers.items()
+            )
+            and not sample.history["compacted_bytes"]
+        ):
+            yield Violation("history is not compacted", f"at {sample.at_s:.1f} s: {sample.history}")

@@ -1,0 +1,39 @@
+"""The oracle: laws that every trace must obey. It imports nothing from the gateway or its drivers."""
+
+from __future__ import annotations
+
+from tests.simulation.gateway.oracle import delivery, health, isolation, truth
+from tests.simulation.gateway.oracle.timeline import Timeline, Violation
+from tests.simulation.gateway.trace import Trace
+
+LAWS = (
+    health.nothing_crashes,
+    truth.values_are_genuine,
+    truth.nothing_frozen_is_good,
+    truth.sound_values_are_good,
+    delivery.accepted_values_arrive,
+    delivery.accounts_balance,
+    delivery.losses_are_reported,
+    delivery.history_is_complete,
+    delivery.history_is_compacted,
+    isolation.faults_delay_nothing_else,
+    isolation.servers_respond,
+    isolation.reconnects_back_off,
+    health.faults_are_named,
+    health.working_parts_are_healthy,
+    health.everything_recovers,
+)
+
+
+def check(trace: Trace) -> list[Violation]:
+    """Return the first violation of each law."""
+    timeline = Timeline(trace)
+    return [violation for law in LAWS if (violation := next(iter(law(timeline)), None))]
+
+
+def is_settled(trace: Trace) -> bool:
+    """Return whether the site has recovered and delivered its backlogs, so that the story can end early."""
+    timeline = Timeline(trace)
+    return not any(health.everything_recovers(timeline)) and not any(
+        delivery.accepted_values_arrive(timeline)
+    )

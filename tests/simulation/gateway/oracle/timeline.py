@@ -1,0 +1,135 @@
+"""Facts that several laws derive from a trace: what was accepted, and when a part had to work."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from tests.simulation.gateway.trace import Arrival, ClockSetting, Fault, Run, Sample, Trace, Value
+
+COMMIT_S = 2.5  # a value is on disk after this time, also with `spill` or after a full disk
+RECOVERY_S = 100  # the longest backoff, and a timeout before it
+STARTUP_S = 20  # until the clients have noticed a restart and reconnected
+RECORD_BYTES_PER_S = 1000  # more than the small values of a site take
+
+
+class Violation(NamedTuple):
+    """A broken law. Failures of the same `kind` are grouped, and shrinking preserves it."""
+
+    kind: str
+    detail: str
+
+
+class Timeline:
+    """An index of a trace."""
+
+    def __init__(self, trace: Trace) -> None:
+        self.trace = trace
+
+    def run_at(self, at_s: float) -> Run:
+        """Return the last run that had started by then."""
+        return next((run for run in reversed(self.trace.runs) if run.from_s <= at_s), self.trace.runs[0])
+
+    def running_s(self, from_s: float, to_s: float) -> float:
+        """Return how long the gateway ran within a period."""
+        return sum(max(0, min(to_s, run.exited_s) - max(from_s, run.from_s)) for run in self.trace.runs)
+
+    def clocks(self, from_s: float, to_s: float) -> list[ClockSetting]:
+        """Return the settings that the clock had within a period."""
+        earlier = [setting for setting in self.trace.clock if setting.at_s < from_s]
+        return earlier[-1:] + [setting for setting in self.trace.clock if from_s <= setting.at_s <= to_s]
+
+    def faults(self, part: str, from_s: float, to_s: float) -> list[Fault]:
+        """Return the faults of a part that overlap a period."""
+        return [f for f in self.trace.faults if f.part == part and f.from_s <= to_s and f.to_s >= from_s]
+
+    def is_calm(self, part: str, from_s: float, to_s: float) -> bool:
+        """Return whether the gateway ran throughout a period, and the part had recovered from any fault."""
+        run = self.run_at(from_s)
+        if to_s > run.to_s:
+            return False
+        if run is not self.trace.runs[0] and from_s < run.from_s + STARTUP_S:
+            return False
+        return not self.faults(part, max(run.from_s, from_s - RECOVERY_S), to_s)
+
+    def may_pause(self, from_s: float, to_s: float) -> bool:
+        """Return whether a full disk or a buffer with `full: block` may have paused reading in a period."""
+        return bool(self.faults("disk", from_s, to_s)) or any(
+            self.may_overflow(name, to_s)
+            or (receiver.keep_s < math.inf and self.faults(name, from_s - RECOVERY_S, to_s))
+            for name, receiver in self.trace.receivers.items()
+            if receiver.full == "block"
+        )
+
+    def may_overflow(self, name: str, to_s: float, from_s: float = 0) -> bool:
+        """Return whether a receiver's own values of a period may have reached its size limit."""
+        receiver = self.trace.receivers[name]
+        if receiver.max_bytes == math.inf:
+            return False
+        size = sum(v.size for v in self._large if v.tag in receiver.tags and from_s <= v.made_s <= to_s)
+        if size and self.trace.site[name].get("report") == "heartbeat":
+            size += self._large[0].size * self.running_s(from_s, to_s) / 5
+        if receiver.kind == "history":  # its limit is that of the whole journal
+            size *= len(self.trace.receivers)
+        size += RECORD_BYTES_PER_S * self.running_s(from_s, to_s)
+        return size >= 0.7 * receiver.max_bytes  # thinning starts at three quarters
+
+    def accounts(self, name: str) -> Iterator[tuple[Sample, dict[str, Any]]]:
+        """Yield each report on the account of a receiver."""
+        for sample in self.trace.samples:
+            for account in sample.accounts:
+                if self.owner(account) == name:
+                    yield sample, account
+
+    def owner(self, account: dict[str, Any]) -> str:
+        """Return the name of the part that an account belongs to."""
+        return account["name"].removeprefix("server ").replace("/", " ").split()[0]
+
+    @cached_property
+    def first_arrivals(self) -> dict[str, dict[int, Arrival]]:
+        """The first delivery of each value to each receiver. A response to a request is no delivery."""
+        first: dict[str, dict[int, Arrival]] = defaultdict(dict)
+        for arrival in self.trace.arrivals:
+            if not arrival.is_response:
+                first[arrival.receiver].setdefault(arrival.number, arrival)
+        return first
+
+    def accepted_s(self, value: Value, *, spills: bool = False) -> float:
+        """Return when a value was certainly accepted, or infinity."""
+        if value.acknowledged_s < math.inf:
+            return self.stored_s(value.acknowledged_s) if spills else value.acknowledged_s
+        tag = self.trace.tags[value.tag]
+        if not tag.scan_s:
+            return math.inf
+        shown_s = self._shown_s.get(value.number, math.inf)
+        for sent_s in value.sent_s:
+            run = self.run_at(sent_s)
+            if sent_s + 0.1 < run.to_s and not self.faults(tag.device, sent_s - 1, sent_s + 0.1):
+                received_s = sent_s
+            elif sent_s <= shown_s < run.to_s:
+                received_s = shown_s
+            else:
+                continue
+            if (stored_s := self.stored_s(received_s)) < math.inf:
+                return stored_s
+        return math.inf
+
+    def stored_s(self, received_s: float) -> float:
+        """Return when a value that the gateway had in memory was certainly committed, or infinity."""
+        run, at_s = self.run_at(received_s), received_s
+        for fault in self.faults("disk", received_s, run.exited_s):
+            if fault.from_s <= at_s + COMMIT_S:
+                at_s = fault.to_s
+        is_stored = at_s + (COMMIT_S if run.is_cut else 0) < run.to_s
+        return at_s + COMMIT_S if is_stored else math.inf
+
+    @cached_property
+    def _shown_s(self) -> dict[int, float]:
+        return {arrival.number: arrival.at_s for arrival in reversed(self.trace.arrivals)}
+
+    @cached_property
+    def _large(self) -> list[Value]:
+        return [value for value in self.trace.values.values() if value.size]

@@ -1,0 +1,102 @@
+"""The gateway never lies about a value: its name, address, unit, time and quality."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator
+
+from tests.simulation.gateway.oracle.timeline import RECOVERY_S, Timeline, Violation
+from tests.simulation.gateway.trace import Arrival, Value
+
+SLACK_S = 4  # for the gateway's checks, which run once a second, and for delivery
+TIME_ERROR_S = 0.1
+
+
+def values_are_genuine(timeline: Timeline) -> Iterator[Violation]:
+    """Each value comes from the tag under whose name or address it arrives, with its unit and time."""
+    trace = timeline.trace
+    for arrival in trace.arrivals:
+        value, tag, where = trace.values.get(arrival.number), trace.tags.get(arrival.tag), arrival.receiver
+        if where in trace.receivers and arrival.tag not in trace.receivers[where].tags:
+            yield Violation(f"unselected tag at {where}", str(arrival))
+        elif (arrival.number is None) != arrival.quality.startswith("bad"):
+            yield Violation(f"quality contradicts value at {where}", str(arrival))
+        elif arrival.number is None:
+            continue
+        elif value is None or value.tag != arrival.tag:
+            yield Violation(f"wrong value at {where}", str(arrival))
+        elif arrival.unit not in {None, tag.unit}:
+            yield Violation(f"wrong unit at {where}", str(arrival))
+        elif arrival.time_s is not None and not _has_right_time(timeline, arrival, value):
+            yield Violation(f"wrong {arrival.origin or 'event'} time at {where}", f"{arrival} for {value}")
+
+
+def _has_right_time(timeline: Timeline, arrival: Arrival, value: Value) -> bool:
+    tag = timeline.trace.tags[value.tag]
+    is_device_time = not tag.scan_s and abs(arrival.time_s - value.made_s) < 0.002
+    if arrival.origin == "device" or (arrival.origin is None and is_device_time):
+        return is_device_time
+    # A polled value has the time of a reading. Others are also repeated, for as long as they are current.
+    from_s, to_s = value.made_s, arrival.at_s
+    if tag.scan_s:
+        from_s, to_s = value.sent_s[0], value.sent_s[-1]
+        to_s += SLACK_S * bool(timeline.faults(tag.device, from_s, to_s + TIME_ERROR_S))
+    clocks = timeline.clocks(from_s, to_s + TIME_ERROR_S)
+    corrected = [clock for clock in timeline.clocks(from_s, arrival.at_s) if clock.is_synchronised]
+    candidates = {
+        "gateway": [clock for clock in clocks if clock.is_synchronised],
+        "gateway-unsynchronised": clocks,
+        "gateway-dated": corrected,
+        None: clocks + corrected,
+    }[arrival.origin]
+    return any(
+        from_s - TIME_ERROR_S <= arrival.time_s - clock.offset_s <= to_s + TIME_ERROR_S
+        for clock in candidates
+    )
+
+
+def nothing_frozen_is_good(timeline: Timeline) -> Iterator[Violation]:
+    """A value that the device has replaced and no longer sends stops being good in the documented time."""
+    trace = timeline.trace
+    for at_s, arrival in _current_values(timeline):
+        value = trace.values.get(arrival.number)
+        if value is None or arrival.quality != "good":
+            continue
+        sent_s = value.sent_s[: bisect_right(value.sent_s, at_s + SLACK_S)]
+        age_s = at_s - max([value.replaced_s, *sent_s[-1:]])
+        receiver = trace.receivers.get(arrival.receiver)
+        if age_s > trace.tags[value.tag].stale_s + SLACK_S + (receiver.min_s if receiver else 0):
+            detail = f"at {at_s:.1f} s it has been out of date for {age_s:.1f} s: {arrival}"
+            yield Violation(f"frozen value is good at {arrival.receiver}", detail)
+
+
+def _current_values(timeline: Timeline) -> Iterator[tuple[float, Arrival]]:
+    """Yield the responses to requests, and the last message that each reachable uplink has for a tag."""
+    trace = timeline.trace
+    rules = [name for name, receiver in trace.receivers.items() if receiver.kind == "rule"]
+    for arrival in trace.arrivals:
+        if arrival.is_response and not timeline.faults(arrival.receiver, arrival.at_s - 1, arrival.at_s):
+            yield arrival.at_s, arrival
+    for name in rules:
+        arrivals = [arrival for arrival in trace.arrivals if arrival.receiver == name]
+        for sample in trace.samples:
+            if timeline.is_calm(name, sample.at_s - SLACK_S, sample.at_s):
+                latest = {arrival.tag: arrival for arrival in arrivals if arrival.at_s <= sample.at_s}
+                yield from ((sample.at_s, arrival) for arrival in latest.values())
+
+
+def sound_values_are_good(timeline: Timeline) -> Iterator[Violation]:
+    """A value that was read while the device, the disk and the clock were in order arrives as good."""
+    trace = timeline.trace
+    for name, arrivals in timeline.first_arrivals.items():
+        for number, arrival in arrivals.items():
+            value = trace.values.get(number)
+            if value is None or arrival.quality == "good" or value.size:
+                continue
+            from_s, to_s = value.made_s - RECOVERY_S, value.replaced_s + trace.receivers[name].min_s
+            if (
+                timeline.is_calm(trace.tags[value.tag].device, value.made_s, to_s)
+                and not timeline.may_pause(from_s, to_s)
+                and all(abs(clock.offset_s) < 60 for clock in timeline.clocks(from_s, to_s))
+            ):
+                yield Violation(f"sound value is not good at {name}", str(arrival))

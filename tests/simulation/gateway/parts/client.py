@@ -1,0 +1,60 @@
+"""The common behaviour of the clients of the gateway's servers."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import ClassVar
+
+from tests.simulation.gateway.parts import queues
+from tests.simulation.gateway.parts.device import DEVICES
+from tests.simulation.gateway.parts.part import Config
+from tests.simulation.gateway.parts.remote import DISCONNECTED, NETWORK_MODES, Remote
+
+IDLE_S = 15
+RECONNECT_S = 2
+
+
+class Client(Remote):
+    """A client that stays connected to the server link of the same name, and polls the current values."""
+
+    modes = (*NETWORK_MODES, "refuse")
+    weight = 0.4
+    poll_s = 9.1
+
+    def add_server(self, config: Config, link: Config, exposure: Config) -> None:
+        retuned = {"connections": 12} if self.is_retuned else {}
+        config["links"][self.name] = {"role": "server", "listen": self.address, **link, **retuned}
+        config["expose"].append({"link": self.name, **exposure})
+
+    async def start(self) -> None:
+        self.tags = tuple(name for name, tag in self.trace.tags.items() if tag.device in DEVICES)
+        self.world.note(self.name, "serves", self.tags)
+        self.world.spawn(self._stay_connected())
+
+    def keep_alive(self) -> None:
+        """Restart the idle timeout, because the server has responded."""
+        if not self._idle.expired():
+            self._idle.reschedule(asyncio.get_running_loop().time() + IDLE_S)
+
+    async def _stay_connected(self) -> None:
+        while True:
+            await self.world.running.wait()
+            with suppress(*DISCONNECTED):
+                async with asyncio.timeout(IDLE_S) as self._idle:
+                    await self.converse(*await asyncio.open_connection("127.0.0.1", self.port))
+            await asyncio.sleep(RECONNECT_S)
+
+
+class EventClient(Client):
+    """A client for which the server queues events."""
+
+    weight = 1
+    choices: ClassVar = {key: queues.CHOICES[key] for key in ("keep", "max")}
+
+    def add_server(self, config: Config, link: Config, exposure: Config) -> None:
+        super().add_server(config, link | queues.keys(self.options), exposure)
+
+    async def start(self) -> None:
+        await super().start()
+        self.trace.receivers[self.name] = queues.receiver("server", self.tags, self.options)

@@ -1,0 +1,178 @@
+"""The MQTT, Sparkplug and HTTP uplinks, each with one publish rule and its own receiver."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from typing import Any, ClassVar
+
+from gateway.client.sparkplug.wire.payload import Metric, decode_payload
+from tests.simulation.gateway.parts import queues
+from tests.simulation.gateway.parts.device import DEVICES
+from tests.simulation.gateway.parts.part import Config
+from tests.simulation.gateway.parts.remote import Remote
+from tests.simulation.gateway.peers.broker import BrokerConnection
+
+
+class Uplink(Remote):
+    """An uplink with a rule for the traced tags. With `only`, the rule selects the tags `a` by that key."""
+
+    weight = 1.5
+    choices: ClassVar = {**queues.CHOICES, "only": ("where", "where", "match"), "no_bulk": (True,)}
+
+    def add_uplink(self, config: Config, uplink: Config, rule: Config) -> None:
+        config["uplinks"][self.name] = uplink | ({"backoff": {"max": "50s"}} if self.is_retuned else {})
+        selection: Config = {"match": list(self.trace.receivers[self.name].tags)}
+        if self.options.get("only") == "where":
+            selection = {"where": {"group": "a"}}
+        config["publish"].append({"uplink": self.name, **selection, **rule, **queues.keys(self.options)})
+
+    async def start(self) -> None:
+        tags = tuple(
+            name
+            for name, tag in self.trace.tags.items()
+            if (name.endswith("/a") or "only" not in self.options)
+            and (tag.device in DEVICES or "no_bulk" not in self.options)
+        )
+        self.trace.receivers[self.name] = queues.receiver("rule", tags, self.options)
+        await super().start()
+
+    def receive_scan(self, device: str, message: dict[str, Any]) -> None:
+        """Record the values of a JSON message for one scan."""
+        for tag, number in message["v"].items():
+            time_ms, origin = (
+                field[tag] if isinstance(field, dict) else field for field in (message["t"], message["ts"])
+            )
+            quality = message.get("q", {}).get(tag, "good")
+            self.world.arrive(self.name, f"{device}/{tag}", number, quality, time_ms=time_ms, origin=origin)
+
+
+class BrokerUplink(Uplink):
+    choices: ClassVar = {**Uplink.choices, "version": ("3.1.1",)}
+    connection: BrokerConnection | None = None
+
+    def add_uplink(self, config: Config, uplink: Config, rule: Config) -> None:
+        version = {"version": self.options["version"]} if "version" in self.options else {}
+        super().add_uplink(config, {"url": f"mqtt://{self.address}", **version, **uplink}, rule)
+
+    async def talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if self.connection is not None:
+            self.connection.writer.close()
+        connection = self.connection = BrokerConnection(writer, self.on_message)
+        while not writer.is_closing():
+            await connection.serve_packet(reader)
+            if self.mode == "hangup":
+                return
+
+    def publish(self, topic: str, payload: bytes) -> bool:
+        """Send a message to the gateway. Return whether it is connected and has subscribed."""
+        return self.connection is not None and self.connection.publish(topic, payload)
+
+    def on_message(self, topic: str, payload: bytes) -> bool:
+        raise NotImplementedError
+
+
+class Cloud(BrokerUplink):
+    """An MQTT broker. It forbids `plant/` in the mode `reject`. Other topics become notes `message`."""
+
+    name, port, share = "cloud", 1883, 0.65
+    modes = (*Remote.modes, "reject")
+    choices: ClassVar = {**BrokerUplink.choices, "per_scan": (True,), "retain": (True,)}
+
+    def configure(self, config: Config) -> None:
+        fields = {"v": "value", "q": "quality", "t": "time", "ts": "time_origin", "u": "unit"}
+        rule = {"topic": "plant/{device}/{tag}", "fields": fields}
+        if "per_scan" in self.options:
+            rule = {"topic": "plant/{device}"}
+        self.add_uplink(config, {"kind": "mqtt"}, rule | {"retain": "retain" in self.options})
+
+    def on_message(self, topic: str, payload: bytes) -> bool:
+        root, _, name = topic.partition("/")
+        if root != "plant":
+            if root != "gateway":
+                self.world.note(self.name, "message", (topic, payload))
+            return True
+        if self.mode == "reject":
+            return False
+        data = json.loads(payload)
+        if "/" in name:
+            self.world.arrive(
+                self.name, name, data["v"], data["q"], time_ms=data["t"], origin=data["ts"], unit=data["u"]
+            )
+        else:
+            self.receive_scan(name, data)
+        return True
+
+
+class Scada(BrokerUplink):
+    """A broker with a Sparkplug host, which knows metrics only from the current births."""
+
+    name, port = "scada", 1884
+
+    def configure(self, config: Config) -> None:
+        self.add_uplink(config, {"kind": "sparkplug", "group": "plant"}, {})
+
+    def on_message(self, topic: str, payload: bytes) -> bool:
+        levels = topic.split("/")
+        kind, device = levels[2], levels[-1]
+        if kind == "NBIRTH":
+            self._births: dict[str, dict[int, tuple[str, str]]] = {}
+        elif kind == "DDEATH":
+            for tag, _ in self._births.pop(device, {}).values():
+                self.world.arrive(self.name, tag, None, "bad")
+        elif kind in {"DBIRTH", "DDATA"}:
+            if kind == "DBIRTH":
+                self._births[device] = {}
+            for metric in decode_payload(payload).metrics:
+                self._receive(device, metric, is_birth=kind == "DBIRTH")
+        return True
+
+    def _receive(self, device: str, metric: Metric, *, is_birth: bool) -> None:
+        pairs = (
+            zip(metric.properties.keys, metric.properties.values, strict=True) if metric.properties else ()
+        )
+        properties = {key: value.string_value or value.int_value for key, value in pairs}
+        if is_birth:
+            self._births[device][metric.alias] = f"{device}/{metric.name}", properties.get("engUnit", "")
+        tag, unit = self._births.get(device, {}).get(metric.alias, ("a metric without a birth", ""))
+        values = (metric.long_value, metric.double_value, metric.string_value)
+        self.world.arrive(
+            self.name,
+            tag,
+            next((value for value in values if value is not None), None),
+            properties.get("Detail")
+            or {192: "good", 500: "uncertain", 0: "bad"}[properties.get("Quality", 192)],
+            time_ms=metric.timestamp,
+            origin=properties.get("TimeOrigin", "gateway"),
+            unit=unit,
+            is_response=is_birth,
+        )
+
+
+class Rest(Uplink):
+    """An HTTP receiver of batches. It responds with 503 if `busy`, and with 422 to tags `b` if `reject`."""
+
+    name, port, share = "rest", 8086, 0.25
+    modes = (*Remote.modes, "busy", "reject")
+
+    def configure(self, config: Config) -> None:
+        self.add_uplink(config, {"kind": "http", "url": f"http://{self.address}/values"}, {})
+
+    async def talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while True:
+            length = re.search(rb"(?i)content-length: *(\d+)", await reader.readuntil(b"\r\n\r\n"))
+            body = await reader.readexactly(int(length[1]) if length else 0)
+            status = self._store(json.loads(body or "[]"))
+            writer.write(b"HTTP/1.1 %d Status\r\nContent-Length: 0\r\n\r\n" % status)
+            if self.mode == "hangup":
+                return
+
+    def _store(self, messages: list[dict[str, Any]]) -> int:
+        if self.mode == "busy":
+            return 503
+        if self.mode == "reject" and any("b" in message["v"] for message in messages):
+            return 422
+        for message in messages:
+            self.receive_scan(message["device"], message)
+        return 200
