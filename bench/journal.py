@@ -288,7 +288,7 @@ def measure_backlog_replay(folder: Path, *, count: int = 20_000) -> ReplayResult
                 continue
             for route in routes(entry.stream, entry.batch.layout):
                 payloads += [payload for _topic, payload in route.messages(entry.batch, historical=True)]
-            entry.acknowledge()
+            entry.delivered()
         cpu_s = time.process_time() - start
         assert cursor.low >= end, "some records were not replayed"
     mismatches = sum(

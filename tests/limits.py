@@ -11,6 +11,7 @@ import drivers
 import gateway
 from gateway.api.metrics import metric_families
 from gateway.cluster.metrics import cluster_families
+from gateway.core.accounting import DropReason, ReceiverKind, RecordCounts
 from gateway.core.bounded import Bound
 from gateway.features.documents.api import DocumentQueueView, DocumentSourceView, DocumentsView
 from gateway.features.documents.metrics import document_families
@@ -49,7 +50,10 @@ def limits_table() -> str:
 
 def metrics_table() -> str:
     """Return the Markdown table of all metrics that are derived from the status."""
+    counts = RecordCounts()
+    counts.drop(DropReason.BUFFER_FULL)
     status = plant_status(
+        receivers=(counts.account(ReceiverKind.RULE, "r", waiting=0),),
         servers=(ServerStatus(name="s", driver="modbus", address="", state="up", exceptions_total={"2": 1}),),
         bridges=(BridgeStatus(name="b", targets=1, states={"sent": 1}),),
         journal=JournalStatus(

@@ -21,10 +21,12 @@ from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire.event_buffer import EventBuffer, Events
 from drivers.dnp3.wire.terms import Flag
 from gateway.core import quality as q
+from gateway.core.accounting import DropReason
 from gateway.core.batch import Batch, Kind
 from gateway.core.bounded import Bound, Level
 from gateway.core.point import Layout
 from gateway.core.quality import Quality
+from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
 
@@ -119,6 +121,7 @@ class Reporter:
         # cached for the last batch of each layout
         self._blocks: dict[Layout, tuple[tuple[int, ...] | None, tuple[Block, ...]]] = {}
         self._seen = changes()
+        self._served_columns: Final[dict[Layout, frozenset[int]]] = {}
         self._lost = 0
 
     def level(self, consumer: str) -> Level:
@@ -157,7 +160,7 @@ class Reporter:
                 events = events.part(0, free)
                 _entry(events).waiting += 1  # for the remainder
             if only_last:
-                release_events(buffer.replace(event_class, events, now_ns))
+                release_events(buffer.replace(event_class, events, now_ns), DropReason.THINNED)
             else:
                 buffer.add(event_class, (events,), now_ns)
         if self._pending or self.feed.is_behind or self.feed.window:
@@ -166,11 +169,24 @@ class Reporter:
             buffer.elsewhere.discard(number)
 
     def _queue_entry(self, entry: Entry) -> None:
-        """Queue the events of an entry. An entry that yields no events is acknowledged immediately."""
+        """Queue the events of an entry. An entry that yields no events is finished immediately."""
+        if entry.is_historical and not self._serves_all(entry.batch):
+            entry.drop_part(DropReason.NOT_CONFIGURED)
         pending = list(self._events_of_entry(entry))
         self._pending += pending
         entry.waiting = len(pending) + 1
         release_events((entry,))
+
+    def _serves_all(self, batch: Batch) -> bool:
+        """Return whether each value, possibly of an earlier configuration, has a point in this class."""
+        columns = self._served_columns.get(batch.layout)
+        if columns is None:
+            columns = self._served_columns[batch.layout] = frozenset(
+                column
+                for column, points in self._events_of(batch.layout).items()
+                if any(point.event_class == self._class for point in points)
+            )
+        return columns.issuperset(columns_of(batch))
 
     def _events_of_entry(self, entry: Entry) -> Iterator[_PendingEvents]:
         batch = entry.batch
@@ -305,13 +321,15 @@ def _variation_for_time(group: int, variation: int, time_quality: Quality) -> tu
     return variation, False
 
 
-def release_events(tokens: Iterable[object]) -> None:
-    """Release events that were confirmed or superseded. An entry is acknowledged with its last event."""
+def release_events(tokens: Iterable[object], dropped: DropReason | None = None) -> None:
+    """Release events that were confirmed or `dropped`. An entry is finished with its last event."""
     for entry in tokens:
         assert isinstance(entry, Entry)
+        if dropped is not None:
+            entry.drop_part(dropped)
         entry.waiting -= 1
         if not entry.waiting:
-            entry.acknowledge()
+            entry.delivered()
 
 
 def _entry(events: Events) -> Entry:

@@ -22,9 +22,11 @@ from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.terms import Cause
 from drivers.iec104.wire.timetag import CP24_SIZE
 from gateway.core import quality as q
+from gateway.core.accounting import DropReason
 from gateway.core.batch import Batch, Kind
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
+from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.flow.outbox import Entry
 
 Objects: TypeAlias = Mapping[int, tuple[ServedObject, ...]]
@@ -81,7 +83,11 @@ class EventEncoder:
         return len(self._ready)
 
     def add(self, entry: Entry) -> None:
-        """Encode an entry as ASDUs. An entry with nothing to send is acknowledged immediately."""
+        """Encode an entry as ASDUs. An entry with nothing to send is finished immediately."""
+        if entry.is_historical:  # it may have been recorded under another configuration
+            objects = self._objects_of(entry.batch.layout)
+            if not all(map(objects.__contains__, columns_of(entry.batch))):
+                entry.drop_part(DropReason.NOT_CONFIGURED)
         entry.waiting = 1  # prevents acknowledgement until the whole entry is encoded
         for key, rows in self._group_objects(entry.batch):
             self.values += len(rows)
@@ -213,7 +219,7 @@ _FIRST_CP56_TYPE: Final = 30  # types from this one on have CP56Time2a, of which
 def _count_down(entry: Entry) -> None:
     entry.waiting -= 1
     if not entry.waiting:
-        entry.acknowledge()
+        entry.delivered()
 
 
 class _TimeTags:

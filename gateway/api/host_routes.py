@@ -7,6 +7,7 @@ from gateway.api.commands import CommandResource
 from gateway.api.http_commands import HttpCommands
 from gateway.api.http_frames import frame_routes
 from gateway.api.lines import network_link_routes
+from gateway.api.losses import loss_routes
 from gateway.api.monitoring import StatusResource, history_routes
 from gateway.api.operators import intervention_routes
 from gateway.api.ports import Configuration, Ports
@@ -16,6 +17,7 @@ from gateway.api.route import Fallback, Route
 from gateway.api.tag_access import TagAccess
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.status.status import Status
@@ -34,5 +36,6 @@ def host_routes(ports: Ports, worker: Worker) -> tuple[Route | Fallback, ...]:
         *TagAccess(status, commands, lambda: ports.host(Hub).image, worker).routes(),
         *network_link_routes(ports),
         *rejected_message_routes(ports),
+        *loss_routes(ports.host(LossRegister)),
         *reload_routes(ports.host(Configuration), worker),
     )

@@ -13,6 +13,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
+from gateway.api.receiver_metrics import receiver_families
 from gateway.core.metrics import Family, Sample
 from gateway.pipeline.bridges.status import BridgeStatus
 from gateway.pipeline.views.source import (
@@ -89,6 +90,7 @@ def metric_families(status: Status) -> Iterator[Family]:
     yield from _link_families(status.links)
     yield from _server_families(status.servers)
     yield from _uplink_families(status.uplinks)
+    yield from receiver_families(status)
     if status.bridges:
         yield from _bridge_families(status.bridges)
     yield from _journal_families(status)

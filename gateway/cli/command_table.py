@@ -48,6 +48,7 @@ BUILTIN_COMMANDS: Final = {
     "watch": CliCommand("watch:watch_command", "inspect", "Show a live table of links, tags and uplinks."),
     "block": CliCommand("operators:block", "operate", "Take a tag out of service: no value, no commands."),
     "inhibit": CliCommand("operators:inhibit", "operate", "Reject commands to a tag."),
+    "losses": CliCommand("losses:losses", "operate", "List and acknowledge data losses."),
     "release": CliCommand("operators:release", "operate", "List or release manual overrides."),
     "substitute": CliCommand("operators:substitute", "operate", "Override the value of a tag manually."),
     "write": CliCommand("tags:write", "operate", "Write a value to a tag."),

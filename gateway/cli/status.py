@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Literal
 import click
 import msgspec
 
+from gateway.core.accounting import Account
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import count, duration, format_count
 from gateway.terminal.control_options import JSON_OPTION
@@ -32,6 +33,7 @@ _STYLES: Final = {
     "standby": "dim",
 }
 _HEAD: Final = ("COMPONENT", "STATE", "PENDING", "LAST PROGRESS")
+_RECEIVERS_HEAD: Final = ("RECORDS FOR", "ACCEPTED", "DELIVERED", "WAITING", "SET ASIDE", "DROPPED")
 
 
 @click.command(short_help="Show the health of every component.")
@@ -60,6 +62,7 @@ class StatusReport(msgspec.Struct, frozen=True, kw_only=True):
     components: tuple[ComponentStatus, ...] = ()
     config_errors: tuple[str, ...] = ()  # why the last reload was rejected
     failed_commands: tuple[FailedCommand, ...] = ()  # newest first; they do not affect `state`
+    receivers: tuple[Account, ...] = ()
 
 
 def summarise_status(status: Status) -> StatusReport:
@@ -77,6 +80,7 @@ def summarise_status(status: Status) -> StatusReport:
         components=status.components,
         config_errors=status.config_errors,
         failed_commands=status.commands.failures,
+        receivers=status.receivers,
     )
 
 
@@ -97,6 +101,9 @@ def render(report: StatusReport) -> Iterator[RenderableType]:
     listed = [component for component in report.components if not _is_quiet_service(component)]
     yield Text()
     yield from _table(listed, quiet)
+    if report.receivers:
+        head, *lines = table([_RECEIVERS_HEAD, *map(_receiver_row, report.receivers)])
+        yield from (Text(), Text(head, style="dim"), *map(Text, lines))
     for component in listed:
         if component.reason or component.waiting_for:
             yield Text()
@@ -148,6 +155,13 @@ def _row(component: ComponentStatus) -> tuple[str, ...]:
     age_s = component.progress_age_s
     progress = "" if age_s is None else "just now" if age_s < 1 else f"{duration(age_s)} ago"
     return _title(component), component.state, pending, progress
+
+
+def _receiver_row(account: Account) -> tuple[str, ...]:
+    title = " ".join(dict.fromkeys([account.kind.value, account.name]))
+    terms = account.accepted, account.delivered, account.waiting, account.set_aside
+    dropped = ", ".join(f"{count(records)} {reason}" for reason, records in account.dropped_by.items())
+    return title, *map(count, terms), dropped or "0"
 
 
 def _singular(plural: str) -> str:

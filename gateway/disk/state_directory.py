@@ -35,6 +35,7 @@ RENAMED_UPLINKS: Final = "renamed-uplinks"  # maps renamed rules to the rules wh
 PUBLISH_RULES: Final = "publish-rules"  # settings with which the backlog of a removed rule is delivered
 BACKLOG_AT_STOP: Final = "backlog-at-stop"  # backlog of each journal directory at shutdown
 DOCUMENT_ROUTING: Final = "document-routing"  # lets documents be rerouted after a rollback
+LOSSES: Final = "losses"  # data losses that no operator has acknowledged
 PULSES: Final = "pulses"  # ends of pulses that devices have not confirmed
 CONFIGURATION: Final = "configuration"  # drafts and previous configurations
 DOCUMENTS: Final = "documents"  # separate journal for documents, inside the journal directory

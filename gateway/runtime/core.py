@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from gateway.aio.busy import busy_ns
 from gateway.aio.deadline_timer import DeadlineTimer
+from gateway.aio.environment import current_environment
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.client.served_columns import stale_after
@@ -29,6 +29,8 @@ from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.commands.write_tracker import WriteTracker
 from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.delivery.ledger import Ledger
+from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.delivery.renamed import RenamedStreams
 from gateway.pipeline.delivery.server_event_log import ServerEventLog
 from gateway.pipeline.delivery.stored_rules import StoredRules
@@ -64,6 +66,7 @@ class Core:
         *,
         store: Store,
         audit: Audit,
+        losses: LossRegister,
         supervisor: Supervisor,
         clock: Clock,
         site_clock: Clock,
@@ -106,7 +109,7 @@ class Core:
             epoch=store.epoch,
             image=Image(()),
             set_alarm=self._alarm.set,
-            busy_ns=busy_ns,
+            busy_ns=current_environment().busy_ns,
             marks_time=compiled.site.journal.unsynchronised == "mark",
         )
         self.discarded_values: Final = DiscardedValues(self.hub, site_clock)
@@ -122,6 +125,7 @@ class Core:
             spool=store.spool,
             renamed=RenamedStreams(AtomicFile(store.filesystem, state / RENAMED_UPLINKS), reading),
             stored=StoredRules(AtomicFile(store.filesystem, state / PUBLISH_RULES), reading),
+            ledger=Ledger(store.journal, store.spool, losses),
             fail=fail,
         )
         self.commands: Final = CommandDispatcher(
@@ -144,7 +148,7 @@ class Core:
             file=InterventionFile(filesystem, state),
             audit=audit,
             hub=self.hub,
-            clock=clock,
+            clock=site_clock,
             run_in_thread=run_in_thread,
             launch=launch,
         )

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from gateway.aio.crashes import CrashLog
+from gateway.aio.environment import Environment, current_environment
 from gateway.aio.process import on_stop_signal
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
@@ -29,6 +30,7 @@ from gateway.disk.state_directory import BACKLOG_AT_STOP
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import IN_FLIGHT_WITH_REJECTED_MAX, CommandDispatcher
 from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.delivery import losses
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
@@ -69,11 +71,18 @@ class Gateway:
         config: Path,
         *,
         state: Path,
-        clock: Clock,
+        environment: Environment | None = None,
+        clock: Clock | None = None,
         loaded: Callable[[], None] = lambda: None,
         startup: Startup | None = None,
     ) -> None:
-        """`loaded()` is called after the start and after each reload, once all long-lived objects exist."""
+        """Create a gateway on `environment`, by default the current one. `clock` replaces its clock.
+
+        `loaded()` is called after the start and after each reload, once all long-lived objects exist.
+        """
+        environment = environment or current_environment()
+        environment = self._environment = environment if clock is None else environment.with_clock(clock)
+        clock = environment.clock
         self._config = config
         self._loaded = loaded
         self._state = state
@@ -83,10 +92,10 @@ class Gateway:
         self._exit_code = 0
         self._supervisor = Supervisor()
         self._crashes = CrashLog(clock)
-        self._reading = Worker("journal-read")
-        self._auditing = Worker("audit")
-        self._loading = Worker("config")
-        self._changing = Worker("change")
+        self._reading = Worker("journal-read", environment)
+        self._auditing = Worker("audit", environment)
+        self._loading = Worker("config", environment)
+        self._changing = Worker("change", environment)
         self._startup = startup
         self._restart_state = restart_state.RestartState(fallback="" if startup is None else startup.fallback)
         self.services = Services(service_kinds(), lambda: self._ports)
@@ -113,6 +122,12 @@ class Gateway:
 
         Raise `GatewayError` if the gateway cannot start.
         """
+        with self._environment.as_current():
+            running = self._run(site)
+            del site  # a reload replaces it
+            return await running
+
+    async def _run(self, site: Site) -> int:
         # the journal and the status still use the operating system's synchronisation state
         if site.journal.unsynchronised == "trust":
             self._site_clock = TrustedClock(self._clock)
@@ -129,6 +144,13 @@ class Gateway:
         )
         del site
         self._store.open(self.compiled.journal_layouts)
+        self._losses = losses.LossRegister(
+            self._store.filesystem,
+            self._state,
+            clock=self._clock,
+            writing=self._reading,
+            run_in_thread=self._auditing.run,
+        )
         audit = Audit(self._store.filesystem, self._state / "audit")
         try:
             with self._crashes.collecting():
@@ -222,6 +244,7 @@ class Gateway:
             compiled,
             store=self._store,
             audit=audit,
+            losses=self._losses,
             supervisor=self._supervisor,
             clock=self._clock,
             site_clock=self._site_clock,
@@ -243,6 +266,7 @@ class Gateway:
             clock=self._clock,
             site=compiled.site,
             crashes=self._crashes.problems,
+            receivers=core.deliveries.ledger.accounts,
         )
         loader = ConfigLoader(
             self._config,
@@ -346,6 +370,7 @@ class Gateway:
             CommandDispatcher: core.commands,
             ManualOverrides: core.overrides,
             Deliveries: core.deliveries,
+            losses.LossRegister: self._losses,
             Journal: store.journal,
             HistoryService: history,
             Status: self.status,
@@ -361,6 +386,8 @@ class Gateway:
         }
         if self._restart_state.has_findings:
             others[restart_state.NAME] = self._restart_state
+        if self._losses.has_findings:
+            others[losses.NAME] = self._losses
         if self._left_behind.elsewhere:
             others[orphaned_backlog.NAME] = self._left_behind
         return {**self._core.parts, **self.services.parts, **others}
@@ -414,6 +441,7 @@ class Gateway:
 
     def _maintain(self) -> None:
         self._core.maintain()
+        self._losses.maintain()
         self.status.each_second()
 
     async def _drain(self) -> None:
@@ -427,6 +455,7 @@ class Gateway:
         await self._supervisor.stop(MAINTENANCE_TASK)
 
     async def _close(self, audit: Audit) -> None:
+        self._losses.stop()
         self._changing.close()
         self._loading.close()
         self._reading.close()
@@ -437,6 +466,7 @@ class Gateway:
         except StorageError as error:
             _log.error("journal did not close cleanly", extra={"reason": str(error)})
             self._exit_code = self._exit_code or 1
+        self._losses.close()
 
     def _thread_levels(self) -> tuple[Level, ...]:
         """Return the queue depth of each worker thread, with its expected maximum."""

@@ -15,6 +15,7 @@ from gateway.api.ports import Ports
 from gateway.api.topics import FeatureTopics, UplinkTopics
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.abilities import implements
+from gateway.core.accounting import DropReason
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.components import JOURNAL_NAME, Component, ComponentKind, ComponentState, component_id
@@ -250,6 +251,7 @@ class Uplinks(FlowService[Compiled]):
             tell_again=partial(self._deliveries.republish_for_home_assistant, name),
             accept_document=partial(self._accept_document, name),
             refused=self._refused.by_uplink[name],
+            counts=self._deliveries.ledger.counts,
         )
         try:
             uplink: object = parts.make_uplink(ports)
@@ -469,7 +471,10 @@ class Uplinks(FlowService[Compiled]):
             messages_per_s=self._rates.per_second(name),
             quarantined_total=report.quarantined,
             dropped_total=sum(cursor.dropped_records for cursor in cursors)
-            + sum(outbox.unstored for outbox in outboxes)
+            + sum(
+                counts.dropped[DropReason.UNSTORED] + counts.dropped[DropReason.NOT_CONFIGURED]
+                for counts in {outbox.counts for outbox in outboxes}
+            )
             + self._refused.by_uplink[name].contents.dropped,
             thinned_values_total=sum(cursor.thinned_values for cursor in cursors)
             + sum(outbox.downsampled_values for outbox in outboxes),

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 from typing import Final
 
+from gateway.core.accounting import DropReason
+from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.flow.outbox import Entry
-from gateway.pipeline.flow.uplink import Counters
+from gateway.pipeline.flow.uplink import Counters, Route
 
 _log = logging.getLogger("gateway.uplink")
 
@@ -14,7 +17,7 @@ _LOGGED_MAX: Final = 100  # maximum number of distinct reasons to log, once each
 
 
 class UndeliverableRecords:
-    """Counts every undeliverable record, and logs the first of each kind."""
+    """Marks every undeliverable record as dropped, and logs the first of each kind."""
 
     def __init__(self, uplink: str, counters: Counters) -> None:
         self._uplink = uplink
@@ -27,6 +30,7 @@ class UndeliverableRecords:
         Keyword arguments, such as the rule, are added to the log. Reasons are compared up to their first
         colon.
         """
+        entry.drop_part(DropReason.REJECTED)
         if self._is_new((tuple(context.values()), reason.split(":", maxsplit=1)[0])):
             _log.error(
                 "broker permanently rejected a record, skipping it; similar records are only counted",
@@ -39,6 +43,7 @@ class UndeliverableRecords:
 
     def encoding_failed(self, entry: Entry, error: Exception) -> None:
         """Count a record that could not be encoded according to its rule, which is an internal error."""
+        entry.drop_part(DropReason.UNENCODABLE)
         if self._is_new((None, type(error).__name__)):
             _log.error(
                 "cannot encode a record according to its rule, skipping it; similar records are only counted",
@@ -52,6 +57,17 @@ class UndeliverableRecords:
             return False
         self._logged.add(fact)
         return True
+
+
+def drop_unrouted(entry: Entry, routes: Sequence[Route]) -> None:
+    """Mark a record as dropped if its rule no longer selects all of its values.
+
+    A selected value may still yield no message, such as a bad one in the format `raw`. That is no drop.
+    """
+    for route in routes:
+        if not route.unselected or route.unselected.isdisjoint(columns_of(entry.batch)):
+            return
+    entry.drop_part(DropReason.NOT_CONFIGURED)
 
 
 def _log_context(entry: Entry) -> dict[str, str]:

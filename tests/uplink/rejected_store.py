@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
+from gateway.core.accounting import RecordCounts
 from gateway.pipeline.delivery.rejected import RejectedMessages
 from tests.uplink.mqtt.simulated import Clock
 
@@ -12,7 +13,7 @@ from tests.uplink.mqtt.simulated import Clock
 @contextlib.asynccontextmanager
 async def rejected_store(path):
     """Yield a store that is checked every second. `store.republished` lists the buffers it republished."""
-    tasks, republished = [], []
+    tasks, republished, counts = [], [], RecordCounts()
 
     async def run_in_thread(work):
         await asyncio.sleep(0.005)
@@ -30,8 +31,10 @@ async def rejected_store(path):
         launch=lambda _name, work: tasks.append(asyncio.ensure_future(work)),
         run_in_thread=run_in_thread,
         republish=lambda name: republished.append(name) or True,
+        counts=lambda _buffer: counts,
     )
     store.republished = republished
+    store.counts = counts
     await store.sync()
     ticking = asyncio.ensure_future(tick())
     try:

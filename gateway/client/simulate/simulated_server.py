@@ -217,6 +217,12 @@ class _NullJournal:
     def acknowledge(self, after: Position, upto: Position) -> None:
         """Ignore the acknowledgement."""
 
+    def skip(self, after: Position, upto: Position) -> None:
+        """Ignore the range."""
+
+    def is_acknowledged(self, position: Position) -> bool:  # noqa: ARG002 - nothing is recorded
+        return False
+
     def read(self, max_bytes: int) -> Sequence[StoredRecord]:  # noqa: ARG002 - the journal is empty
         return ()
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from gateway.console.page import FilledPanel, PageRequest
+from gateway.core.accounting import DropReason
 
 _ORDER: Final = {"down": 0, "connecting": 1, "stopped": 2, "up": 3}
 _UNHEALTHY_STATES: Final = ("down", "degraded")
@@ -49,6 +50,8 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         endpoint["level"] = _level(endpoint)
     endpoints.sort(key=lambda endpoint: (_ORDER[endpoint["state"]], endpoint["level"] == "good"))
     findings = [component for component in status["components"] if component["state"] in _UNHEALTHY_STATES]
+    if status.get("losses"):  # they have a table of their own
+        findings = [component for component in findings if component["id"] != "service/losses"]
     findings.sort(key=lambda component: component["state"] != "down")
     problems = [*_sentences(panels, "headline"), *_problem_sentences(status, endpoints, findings)]
     return {
@@ -58,6 +61,9 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         "has_inputs": _has_inputs(status),
         "first_steps": _first_steps(request, status),
         "findings": findings,
+        "losses": status.get("losses", ()),
+        "receivers": status.get("receivers", ()),
+        "drop_reasons": {reason.value: reason.description for reason in DropReason},
         "panels": panels,
         "figures": figures,
         "status": status,
@@ -126,6 +132,8 @@ def _problem_sentences(
 ) -> Iterator[str]:
     """Yield short sentences that cover every finding of the health model once."""
     endpoints = [endpoint for endpoint in endpoints if endpoint["health"] != "standby"]
+    if status.get("losses"):
+        yield "Data was lost."
     if down := [endpoint["name"] for endpoint in endpoints if endpoint["state"] != "up"]:
         yield f"Not connected: {_names(down)}."
     if unresponsive := [

@@ -1,6 +1,7 @@
-// The Overview page: an engineer can hide the first steps in this browser.
+// The Overview page: an operator can acknowledge data losses, and an engineer can hide the first steps in this browser.
 
 import { base } from "./console.js";
+import "./forms.js";
 
 document.addEventListener("click", ({ target }) => {
   if (target.id !== "hide-first-steps") return;

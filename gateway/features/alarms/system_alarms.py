@@ -11,10 +11,12 @@ import msgspec
 from gateway.api.ports import Configuration, Ports, UplinkMessages
 from gateway.change import restart_state
 from gateway.config.site import Site
-from gateway.core.alarms import ActiveFaults, AlarmPriority, Fault, ReportedAlarms, SiteProblems
+from gateway.core.abilities import implements
+from gateway.core.alarms import ActiveFaults, AlarmPriority, Alarms, Fault, ReportedAlarms, SiteProblems
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.service import Service
 from gateway.features.alarms.compiling import has_system_alarms
+from gateway.features.alarms.loss_alarm import LossAlarm
 from gateway.features.alarms.restored_alarms import Group, Key, RestoredAlarms
 from gateway.features.alarms.system_faults import (
     HOLD_NS,
@@ -24,6 +26,7 @@ from gateway.features.alarms.system_faults import (
     site_faults,
     unhealthy_components,
 )
+from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.status.model import HealthReport
 from gateway.pipeline.status.status import Status
@@ -59,6 +62,7 @@ class SystemAlarms(Service[object]):
         start_failure: Callable[[], str | None],
         alarms: Callable[[], ReportedAlarms | None],
         clock: Clock,
+        losses: LossAlarm | None = None,
     ) -> None:
         """`start_failure` behaves like `Configuration.start_failure`."""
         self._site: Final = site
@@ -68,6 +72,7 @@ class SystemAlarms(Service[object]):
         self._start_failure: Final = start_failure
         self._alarms: Final = alarms
         self._clock: Final = clock
+        self._losses: Final = losses
         self._reported_start: object = None
         self._seen: dict[Key, _ObservedFault] = {}
         self._check_ns = 0
@@ -91,6 +96,9 @@ class SystemAlarms(Service[object]):
         if now_ns >= self._check_ns:
             self._check(alarms, now_ns)
         self._report_start(alarms)
+        reported = alarms
+        if self._losses is not None and implements(alarms, Alarms):
+            self._losses.update(alarms, reported, self._site().name)
 
     def _report_start(self, alarms: ReportedAlarms) -> None:
         """Raise or clear the alarm about a failed start. This also clears the alarm of an earlier run."""
@@ -162,6 +170,7 @@ def create(ports: Ports) -> SystemAlarms:
         start_failure=ports.host(Configuration).start_failure,
         alarms=partial(ports.service, ReportedAlarms),
         clock=ports.site_clock,
+        losses=LossAlarm(ports.host(LossRegister), ports.supervisor.launch),
     )
 
 

@@ -110,8 +110,8 @@ def _has_other_alarm(verdict: Verdict, *, site: str) -> bool:
     if facts.kind is ComponentKind.SITE:
         return facts.name == site  # see `site_faults`
     if facts.kind is ComponentKind.SERVICE:
-        # `surroundings` covers the clock and certificates. The configuration raises its own alarm.
-        is_covered = facts.name in {"surroundings", "configuration"}
+        # `surroundings` covers the clock and certificates. The others raise their own alarms.
+        is_covered = facts.name in {"surroundings", "configuration", "losses"}
         return is_covered or _certificate_warnings(verdict) == verdict.reason.split("; ")
     return facts.kind is ComponentKind.RECIPIENT  # covered by the alarm `notify NAME:failing`
 

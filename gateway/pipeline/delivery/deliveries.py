@@ -14,7 +14,8 @@ from gateway.config.site import PublishRule, Site
 from gateway.core.bounded import Level
 from gateway.core.point import Layout, Priority
 from gateway.core.service import Part, ServiceHealth
-from gateway.pipeline.delivery.earlier_runs import count_backlog, unacknowledged_ranges
+from gateway.pipeline.delivery.earlier_runs import stored_backlog, unacknowledged_ranges
+from gateway.pipeline.delivery.ledger import Ledger
 from gateway.pipeline.delivery.renamed import RenamedStreams, renamed_uplinks
 from gateway.pipeline.delivery.stored_rules import StoredRules
 from gateway.pipeline.delivery.stranded import StrandedBacklogs
@@ -32,6 +33,7 @@ from gateway.pipeline.plan.subscriptions import (
     Subscription,
     buffer_bytes,
     columns_of,
+    is_keep_configured,
     is_spilling,
     keep_ns,
     overflow_policy,
@@ -76,6 +78,7 @@ class Deliveries(Part):
         spool: Spool | None,
         renamed: RenamedStreams,
         stored: StoredRules,
+        ledger: Ledger,
         fail: Callable[[BaseException], None],
     ) -> None:
         """`least_buffer_bytes` is the minimum buffer size.
@@ -88,9 +91,11 @@ class Deliveries(Part):
         self._least_buffer_bytes = least_buffer_bytes
         self._spool = spool
         self._fail = fail
+        self._has_disk_failed = False
+        self.ledger = ledger
         self.renamed = renamed
         self._stored = stored
-        self.stranded = StrandedBacklogs(journal, reading, has_settings=stored.has)
+        self.stranded = StrandedBacklogs(journal, has_settings=stored.has)
         self._wakers: dict[str, Callable[[], None]] = {}  # wake-up callbacks by consumer
         self._detached: dict[str, None] = {}  # consumers detached since the last configuration, in order
         self._configured: dict[tuple[str, Priority], Delivery] = {}
@@ -124,19 +129,16 @@ class Deliveries(Part):
                 deliveries[subscription.name, lane] = self._delivery(
                     site, subscription, lane, columns[priority]
                 )
-        stranded: dict[tuple[str, Priority], int] = {}
         for (name, lane), removed in (self._draining | self._configured).items():
             self._draining.pop((name, lane), None)
             if (name, lane) in deliveries:
                 continue
             removed.cursor.is_configured = False  # keeps its backlog, but never blocks writers
-            if not removed.outbox.backlog and not removed.outbox.has_backlog:
+            if not removed.outbox.waiting and not removed.outbox.has_backlog:
                 continue
             taker = removed.kept.taker
             if taker in site.uplinks and successors.get(name, removed.kept).taker == taker:
                 self._draining[name, lane] = removed
-            elif removed.outbox.backlog:
-                stranded[name, lane] = removed.outbox.backlog
             if name in self._corrected or name in successors:
                 continue
             _log.warning(
@@ -161,7 +163,8 @@ class Deliveries(Part):
         for subscription in subscriptions:
             self._drain_other_lane(site, subscription, orphans)
         self._record_receivers(site, {name for _lane, name in orphans})
-        self.stranded.update(self._draining, stranded, frozenset(site.uplinks))
+        self.ledger.detach_others(self._configured | self._draining)
+        self.stranded.update(self._draining, frozenset(site.uplinks))
         events = {
             name: delivery.kept.events
             for (name, _lane), delivery in self._draining.items()
@@ -425,6 +428,7 @@ class Deliveries(Part):
     ) -> Delivery:
         name, buffer = subscription.name, subscription.buffer
         stream = Stream(name=name, policy=to_report_policy(subscription.report), lane=lane, columns=columns)
+        self.ledger.set_expiry(name, lane, is_configured=is_keep_configured(buffer, lane))
         cursor = self._journal.cursor(
             name,
             lane=lane,
@@ -448,11 +452,13 @@ class Deliveries(Part):
 
     def disk_failed(self) -> None:
         """Notify all outboxes that the gateway continues without the disk. See `Outbox.disk_failed`."""
+        self._has_disk_failed = True
         for delivery in (*self._configured.values(), *self._draining.values()):
             delivery.outbox.disk_failed()
 
     def _outbox(self, subscription: Subscription, lane: Priority, cursor: Cursor) -> Outbox:
         journal, hub, spool = self._journal, self._hub, self._spool
+        self.ledger.detach(lane, cursor)
         end = self._end(lane)
         if spool is None or lane is not Priority.SPILLED:
             outbox_cursor: OutboxCursor = cursor
@@ -474,10 +480,14 @@ class Deliveries(Part):
             replay=to_replay(subscription.buffer),
             wake=partial(self._wake, subscription.taker),
             fail=self._fail,
-            dropped=lambda: cursor.dropped,
+            counts=self.ledger.counts(cursor.name),
+            stored_records=cursor.waiting,
         )
-        if holes:
-            outbox.stored = count_backlog(journal, lane, cursor, holes, self._reading)
+        self.ledger.attach(lane, cursor, outbox)
+        if self._has_disk_failed:
+            outbox.disk_failed()
+        if cursor.waiting:
+            outbox.stored = stored_backlog(journal, cursor, end, self._reading)
         return outbox
 
 
@@ -538,6 +548,14 @@ class SpoolCursor:
         """Acknowledge a range in both the cursor and the spool."""
         self._cursor.acknowledge(after, upto)
         self._spool.on_acknowledged(upto)
+
+    def skip(self, after: Position, upto: Position) -> None:
+        """Pass a range without readable records."""
+        self._cursor.skip(after, upto)
+
+    def is_acknowledged(self, position: Position) -> bool:
+        """Return whether the record at `position` is finished or was evicted."""
+        return self._cursor.is_acknowledged(position)
 
 
 def safe_position(journal: Journal, spool: Spool) -> Position:

@@ -1,47 +1,40 @@
-"""Counts the backlog that earlier runs left in the journal."""
+"""Finds the backlog that earlier runs left in the journal."""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
-from functools import partial
+from contextlib import closing
+from typing import Final
 
-from gateway.core.point import Priority
 from gateway.pipeline.flow.outbox import Background, Position
-from gateway.pipeline.flow.stored_backlog import BacklogCount, StoredBacklog
+from gateway.pipeline.flow.stored_backlog import StoredBacklog
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.reader import Record
 
 _log = logging.getLogger("gateway.rules")
 
+_READ_BYTES: Final = 64 * 1024
 
-def count_backlog(
-    journal: Journal,
-    lane: Priority,
-    cursor: Cursor,
-    holes: Sequence[tuple[Position, Position]],
-    background: Background,
-) -> StoredBacklog:
-    """Return the backlog in `holes`. The index counts whole segments; the rest is added once it is read."""
-    backlog = StoredBacklog(holes[-1][1], dropped=cursor.dropped)
-    ranges: list[tuple[Position, Position]] = []
-    for after, upto in holes:
-        records, rest = journal.count(lane, cursor, after, upto)
-        backlog.records += records
-        ranges += rest
-    count = BacklogCount(ranges, partial(journal.reader, cursor))
 
-    def done(has_more: bool) -> None:  # noqa: FBT001 - the result of `step`
-        backlog.records += count.records
-        count.records = 0
-        backlog.oldest_ns = backlog.oldest_ns or count.oldest_ns
-        if has_more:
-            background.submit(count.step, done=done, failed=failed)
+def stored_backlog(journal: Journal, cursor: Cursor, end: Position, background: Background) -> StoredBacklog:
+    """Return a cursor's backlog up to `end`. The time of its oldest record is added once that is read."""
+    backlog, reader = StoredBacklog(end), journal.reader(cursor, cursor.low)
+
+    def read() -> list[Record]:
+        with closing(reader):
+            return reader.read(_READ_BYTES)
+
+    def done(records: list[Record]) -> None:
+        if records:
+            backlog.oldest_ns = backlog.oldest_ns or records[0].batch.time_ns()
+        elif not reader.is_at_end and reader.position < end:
+            background.submit(read, done=done, failed=failed)
 
     def failed(error: BaseException) -> None:
-        _log.warning("cannot count the backlog of a rule", extra={"rule": cursor.name, "reason": str(error)})
+        _log.warning("cannot read the backlog of a rule", extra={"rule": cursor.name, "reason": str(error)})
 
-    background.submit(count.step, done=done, failed=failed)
+    background.submit(read, done=done, failed=failed)
     return backlog
 
 

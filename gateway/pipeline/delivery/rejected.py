@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
@@ -17,11 +16,14 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from gateway.aio.environment import current_environment
+from gateway.core.accounting import DropReason, RecordCounts
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
 from gateway.pipeline.delivery.rejected_changes import Changes, Contents, RejectedBuffer, SavedTopic
+from gateway.pipeline.delivery.rejected_counts import RejectedCounts
 from gateway.pipeline.delivery.rejected_queue import RetryQueue
 from gateway.pipeline.delivery.rejected_topics import RejectedTopic
 from gateway.pipeline.flow.outbox import Entry, Outbox
@@ -40,6 +42,7 @@ UNSAVED_MAX: Final = 5_000
 READY_MAX: Final = 512  # messages that are read ahead
 SAVE_DELAY_S: Final = 0.2  # delay between two write-only transactions
 SAVE_TIME_NS: Final = 60 * NS_PER_S
+_ASIDE_REASON: Final = "the receiver rejected a message"
 ORPHAN_ADVICE: Final = (
     "send its rejected messages through another uplink with `resend --via`, or discard them"
 )
@@ -70,8 +73,15 @@ class RejectedMessages:
         launch: Launch,
         run_in_thread: RunInThread,
         republish: Callable[[str], bool],
+        counts: Callable[[str], RecordCounts],
     ) -> None:
-        """`republish(buffer)` publishes the current values of a rule again, or returns False if it cannot."""
+        """`republish(buffer)` publishes the current values of a rule again, or returns False if it cannot.
+
+        `counts(buffer)` returns the counts of that rule.
+        """
+        self._counts: Final = counts
+        self._records: Final = RejectedCounts(counts)
+        self._replacements = 0  # the last seen value of `RejectedFile.replacements`
         self.ready: Final[deque[RejectedMessage]] = deque()
         self._retries: Final = RetryQueue(uplink, self.ready, clock)
         self.topics: Final = self._retries.topics
@@ -88,9 +98,9 @@ class RejectedMessages:
         self._buffers: Mapping[Outbox, RejectedBuffer] = {}
         self._file: RejectedFile | None = None
         self._lock: Final = asyncio.Lock()  # guards the file
-        self._ids: Final = count(int.from_bytes(os.urandom(4)) << 30)  # unique without reading the file
+        self._ids: Final = count(current_environment().salt() << 30)  # unique without reading the file
         self._unsaved: Final[list[tuple[RejectedMessage, Entry]]] = []
-        self._delivered: Final[list[int]] = []
+        self._delivered: Final[list[RejectedMessage]] = []
         self._postponed: Final[list[int]] = []
         self._stale: Final[set[str]] = set()  # buffers whose retained values must be published again
         # become stale next minute, because republishing can overflow again
@@ -173,7 +183,10 @@ class RejectedMessages:
                 self._retries.close(topic)
                 if to is not None:
                     self._retries.topic(to, f"moved from {topic.text}")
-                step, retained = await self._call(partial(self._file.remove, name, total - removed, to=to))
+                step, retained, deleted = await self._call(
+                    partial(self._file.remove, name, total - removed, to=to)
+                )
+                self._records.on_removed(deleted)
                 self._stale.update(retained)
                 await self._transact(is_reading=False)
             removed += step
@@ -196,7 +209,9 @@ class RejectedMessages:
                 if not messages:
                     break
                 await target.adopt(messages, to, f"moved from the uplink {self._uplink}")
-                self._delivered.extend(message.id for message in messages)
+                for message in messages:
+                    message.is_moved = True
+                self._delivered.extend(messages)
                 self._stale.update(message.buffer for message in messages if message.retain)
                 await self._transact(is_reading=False)
             moved += len(messages)
@@ -280,7 +295,7 @@ class RejectedMessages:
 
     def accepted(self, message: RejectedMessage) -> None:
         """Record that the receiver accepted a resent message. An accepted probe reopens its topic."""
-        self._delivered.append(message.id)
+        self._delivered.append(message)
         if message.retain:
             self._stale.add(message.buffer)
         if (topic := self._retries.complete(message)) is not None and message.is_probe:
@@ -330,6 +345,10 @@ class RejectedMessages:
     async def _open(self) -> RejectedFile:
         is_expected, self._is_first_open = self._is_first_open, False
         file, (saved, elapsed_ns) = await self._call(partial(_open_file, self.path, is_expected=is_expected))
+        self._records.on_opened(await self._call(file.count_records))
+        self._replacements = file.replacements
+        if file.replacements:  # its rules are unknown
+            self._counts(self._uplink).drop(DropReason.DAMAGED, 0)
         self._elapsed_base_ns = elapsed_ns - self._clock.monotonic_ns()
         for topic in saved:
             state = RejectedTopic(
@@ -349,7 +368,7 @@ class RejectedMessages:
             return
         changes = Changes(
             added=[*(message for message, _ in self._unsaved), *adopted],
-            delivered=self._delivered.copy(),
+            delivered=[message.id for message in self._delivered],
             postponed=self._postponed.copy(),
             topics=[self.topics[name].to_saved() for name in self._retries.changed],
             reads=reads,
@@ -367,6 +386,9 @@ class RejectedMessages:
         except StorageError:
             self._retries.changed.update(topic.topic for topic in changes.topics)
             raise
+        if self._file.replacements != self._replacements:
+            self._replacements = self._file.replacements
+            self._records.on_damaged()
         self._outdated.update(self.contents.outdated)
         if len(self.contents.damaged) > len(before.damaged):
             self._stale.update(before.buffers)
@@ -385,12 +407,20 @@ class RejectedMessages:
     def _on_committed(self, changes: Changes, saved_count: int) -> None:
         saved = self._unsaved[:saved_count]
         del self._unsaved[:saved_count]
+        finished = self._delivered[: len(changes.delivered)]
         del self._delivered[: len(changes.delivered)]
         del self._postponed[: len(changes.postponed)]
-        for _, entry in saved:
+        for message, entry in saved:
+            self._records.on_added(message, entry, self.contents.new_records)
             entry.waiting -= 1
-            if not entry.waiting:
-                entry.acknowledge()
+            if entry.waiting:
+                entry.set_part_aside(_ASIDE_REASON)
+            else:
+                entry.set_aside(_ASIDE_REASON)
+        for message in changes.added[saved_count:]:
+            self._records.on_added(message, None, self.contents.new_records)
+        self._records.on_removed(self.contents.removed, finished)
+        self.contents.removed.clear()
         self._is_due |= self.contents.is_trimming
         self._is_blocked = any(
             buffer.is_blocking and self.contents.buffers.get(name, 0) > buffer.max_bytes

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
+from typing import TypeAlias
 
 import msgspec
 
+from gateway.core.accounting import DropReason
 from gateway.core.clock import NS_PER_S
 from gateway.pipeline.flow.outbox import Position
 from gateway.pipeline.flow.rejected import RejectedMessage
+
+RecordKey: TypeAlias = tuple[str, Position]
+"""The buffer name and the position of a record."""
 
 
 class RejectedBuffer(msgspec.Struct, frozen=True):
@@ -19,6 +24,7 @@ class RejectedBuffer(msgspec.Struct, frozen=True):
     max_bytes: int = 1_000_000_000
     keep_ns: int = 7 * 86_400 * NS_PER_S
     is_blocking: bool = False  # `full: block`: nothing is dropped
+    is_keep_configured: bool = False  # the user wrote `keep`
 
 
 class SavedTopic(msgspec.Struct, frozen=True):
@@ -55,6 +61,15 @@ class Changes(msgspec.Struct, frozen=True, kw_only=True):
     is_limited: bool = True  # False: the limits of the buffers are unknown, so nothing is dropped
 
 
+class RemovedMessage(msgspec.Struct, frozen=True):
+    """A message that was deleted from the file."""
+
+    id: int
+    record: RecordKey
+    is_last: bool  # the file has no other message of its record
+    reason: DropReason | None
+
+
 class Contents(msgspec.Struct, kw_only=True):
     """The state of the file after a transaction."""
 
@@ -65,5 +80,7 @@ class Contents(msgspec.Struct, kw_only=True):
     is_trimming: bool = False  # more messages may still have to be dropped
     outdated: set[str] = set()  # buffers that have just dropped the last retained message of a topic
     damaged: tuple[Path, ...] = ()  # earlier files that were renamed, and whose messages are lost
+    new_records: set[RecordKey] = set()  # records whose first message was just added
+    removed: list[RemovedMessage] = []
     # for each `Read`: the messages, and whether there are no more
     messages: list[tuple[list[RejectedMessage], bool]] = []

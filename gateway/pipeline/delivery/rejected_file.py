@@ -10,8 +10,18 @@ from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
 
-from gateway.disk.database import open_database, storage_errors, transaction
-from gateway.pipeline.delivery.rejected_changes import Changes, Contents, Read, RejectedBuffer, SavedTopic
+from gateway.aio.environment import current_environment
+from gateway.core.accounting import DropReason
+from gateway.disk.database import storage_errors, transaction
+from gateway.pipeline.delivery.rejected_changes import (
+    Changes,
+    Contents,
+    Read,
+    RecordKey,
+    RejectedBuffer,
+    RemovedMessage,
+    SavedTopic,
+)
 from gateway.pipeline.flow.rejected import RejectedMessage
 
 _log = logging.getLogger("gateway.uplink")
@@ -66,6 +76,7 @@ class RejectedFile:
         self._path: Final = path
         self._database: sqlite3.Connection | None = None
         self._damaged: tuple[Path, ...] = ()
+        self.replacements = 0  # how often a damaged file was replaced with an empty one
 
     def open(self, *, is_expected: bool = False) -> tuple[list[SavedTopic], int]:
         """Return the topics and the running time at the last write.
@@ -89,6 +100,11 @@ class RejectedFile:
 
         return self._transact(read)
 
+    def count_records(self) -> dict[str, int]:
+        """Return the number of records that have messages in the file, by buffer name."""
+        query = "SELECT buffer, count(*) FROM (SELECT DISTINCT buffer, epoch, seq FROM messages) GROUP BY 1"
+        return self._transact(lambda database: dict(database.execute(query)))
+
     def close(self) -> None:
         """Close the file. The next call opens it again."""
         database, self._database = self._database, None
@@ -101,8 +117,13 @@ class RejectedFile:
 
         def write(database: sqlite3.Connection) -> Contents:
             before = database.total_changes
+            records = {(new.buffer, new.position) for new in changes.added}
+            new_records = {record for record in records if not _has_record(database, record)}
             _write(database, changes)
-            dropped = _trim(database, changes.buffers, changes.elapsed_ns) if changes.is_limited else []
+            removed = _delete(database, dict.fromkeys(changes.delivered))
+            dropped = (
+                _trim(database, changes.buffers, changes.elapsed_ns, removed) if changes.is_limited else []
+            )
             if changes.is_time_due or database.total_changes != before:
                 database.execute("DELETE FROM topics WHERE topic NOT IN (SELECT topic FROM usage)")
                 database.execute(
@@ -110,6 +131,7 @@ class RejectedFile:
                     (changes.elapsed_ns, len(dropped)),
                 )
             contents = _contents(database)
+            contents.new_records, contents.removed = new_records, removed
             contents.is_trimming = len(dropped) >= ROWS_PER_TRANSACTION
             contents.outdated = {
                 buffer for topic, buffer, retain in dropped if retain and topic not in contents.topics
@@ -121,23 +143,26 @@ class RejectedFile:
 
         return self._transact(write)
 
-    def remove(self, topic: bytes, limit: int, *, to: bytes | None) -> tuple[int, set[str]]:
+    def remove(
+        self, topic: bytes, limit: int, *, to: bytes | None
+    ) -> tuple[int, set[str], list[RemovedMessage]]:
         """Delete some of the `limit` oldest messages of a topic, or move them.
 
-        Return how many, and the buffers of the retained ones among them.
+        Return how many, the buffers of the retained ones among them, and the deleted messages.
         """
 
-        def write(database: sqlite3.Connection) -> tuple[int, set[str]]:
+        def write(database: sqlite3.Connection) -> tuple[int, set[str], list[RemovedMessage]]:
             rows, size_bytes = [], 0
             for row in database.execute(_SOME, (topic, min(limit, ROWS_PER_TRANSACTION))):
                 rows.append(row)
                 size_bytes += len(row[-1])
                 if size_bytes > 8 * READ_BYTES:
                     break
-            database.executemany(_DELETE, [row[:1] for row in rows])
+            removed = _delete(database, {row[0]: DropReason.DISCARDED for row in rows})
             if to is not None:
+                removed = []
                 database.executemany(_INSERT, [(row[0], to, *row[2:]) for row in rows])
-            return len(rows), {buffer for _, _, buffer, *_, retain, _ in rows if retain}
+            return len(rows), {buffer for _, _, buffer, *_, retain, _ in rows if retain}, removed
 
         return self._transact(write)
 
@@ -166,7 +191,7 @@ class RejectedFile:
 
     def _connect(self) -> sqlite3.Connection:
         if self._database is None:
-            self._database = open_database(self._path, _TABLES)
+            self._database = current_environment().open_database(self._path, _TABLES)
         return self._database
 
     def _replace_damaged(self, reason: str) -> None:
@@ -174,6 +199,7 @@ class RejectedFile:
         names = (self._path.with_suffix(f".damaged{number or ''}") for number in count())
         damaged = self._path.replace(next(name for name in names if not name.exists()))
         self._damaged += (damaged,)
+        self.replacements += 1
         _log.error(
             "the file of rejected messages is corrupt: it was renamed, and its messages will not be resent",
             extra={"file": str(damaged), "reason": reason},
@@ -187,7 +213,6 @@ def _write(database: sqlite3.Connection, changes: Changes) -> None:
         head = (new.id, new.topic, new.buffer, *new.position)
         rows.append((*head, 0, changes.elapsed_ns, size_bytes, new.qos, new.retain, new.payload))
     database.executemany(_INSERT, rows)
-    database.executemany(_DELETE, [(id_,) for id_ in changes.delivered])
     database.executemany(
         "UPDATE messages SET tries = tries + 1 WHERE id = ?", [(id_,) for id_ in changes.postponed]
     )
@@ -198,24 +223,50 @@ def _write(database: sqlite3.Connection, changes: Changes) -> None:
             database.execute("UPDATE messages SET tries = 0 WHERE topic = ? AND tries > 0", (saved.topic,))
 
 
+def _has_record(database: sqlite3.Connection, record: RecordKey) -> bool:
+    query = "SELECT 1 FROM messages WHERE buffer = ? AND epoch = ? AND seq = ? LIMIT 1"
+    return database.execute(query, (record[0], *record[1])).fetchone() is not None
+
+
+def _delete(database: sqlite3.Connection, reasons: Mapping[int, DropReason | None]) -> list[RemovedMessage]:
+    """Delete the messages with these ids, and return those that existed."""
+    removed = []
+    for id_, reason in reasons.items():
+        row = database.execute("SELECT buffer, epoch, seq FROM messages WHERE id = ?", (id_,)).fetchone()
+        if row is not None:
+            database.execute(_DELETE, (id_,))
+            record = row[0], row[1:]
+            removed.append(RemovedMessage(id_, record, not _has_record(database, record), reason))
+    return removed
+
+
 def _trim(
-    database: sqlite3.Connection, buffers: Mapping[str, RejectedBuffer], elapsed_ns: int
+    database: sqlite3.Connection,
+    buffers: Mapping[str, RejectedBuffer],
+    elapsed_ns: int,
+    removed: list[RemovedMessage],
 ) -> list[tuple[bytes, str, int]]:
-    """Delete the oldest messages that exceed their buffer. Return topic, buffer and retain flag of each."""
+    """Delete the oldest messages that exceed their buffer, and add them to `removed`.
+
+    Return topic, buffer and retain flag of each.
+    """
+    reasons: dict[int, DropReason] = {}
     excess: dict[int, tuple[bytes, str, int]] = {}
     for name, used in database.execute("SELECT buffer, sum(size) FROM usage GROUP BY buffer").fetchall():
         buffer = buffers.get(name) or RejectedBuffer(name)
         if buffer.is_blocking:
             continue
+        too_old = DropReason.EXPIRED if buffer.is_keep_configured else DropReason.TOO_OLD
         over_bytes = used - buffer.max_bytes
         for id_, topic, retain, stored_ns, size_bytes in database.execute(
             _OF_BUFFER, (name, ROWS_PER_TRANSACTION)
         ):
             if over_bytes <= 0 and elapsed_ns - stored_ns <= buffer.keep_ns:
                 break
+            reasons[id_] = DropReason.BUFFER_FULL if over_bytes > 0 else too_old
             over_bytes -= size_bytes
             excess[id_] = topic, name, retain
-    database.executemany(_DELETE, [(id_,) for id_ in excess])
+    removed += _delete(database, reasons)
     return list(excess.values())
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from gateway.core.clock import Clock
+from gateway.core.point import Priority
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
@@ -17,6 +18,7 @@ from gateway.pipeline.delivery.rejected import RejectedMessages
 from gateway.pipeline.delivery.rejected_changes import RejectedBuffer
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.cursor import OverflowPolicy
+from gateway.pipeline.plan.subscriptions import is_keep_configured
 
 if TYPE_CHECKING:
     from gateway.pipeline.delivery.rejected_requests import RejectedRequestHandler
@@ -66,6 +68,7 @@ class RejectedStores:
                 launch=self._launch,
                 run_in_thread=self._run_in_thread,
                 republish=partial(self._republish, name),
+                counts=lambda buffer: self._deliveries.ledger.counts(_stream_of(buffer)),
             )
             store.is_orphaned = name not in names
             if name in on_disk:
@@ -93,6 +96,7 @@ class RejectedStores:
                 delivery.cursor.max_bytes,
                 delivery.cursor.keep_ns,
                 is_blocking=delivery.cursor.full is OverflowPolicy.BLOCK,
+                is_keep_configured=is_keep_configured(delivery.kept.buffer, delivery.lane),
             )
             for delivery in self._deliveries.for_consumer(uplink)
         }
@@ -134,3 +138,9 @@ class RejectedStores:
 
 def _buffer_name(delivery: Delivery) -> str:
     return f"{delivery.lane.name.lower()} {delivery.kept.name}"
+
+
+def _stream_of(buffer: str) -> str:
+    """Reverse `_buffer_name`. The buffer of a record that was not taken from an outbox has no lane."""
+    lane, _, stream = buffer.partition(" ")
+    return stream if stream and lane.upper() in Priority.__members__ else buffer

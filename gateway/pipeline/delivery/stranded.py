@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container
 from typing import Final
 
 from gateway.core.point import Priority
-from gateway.pipeline.delivery.earlier_runs import count_backlog, unacknowledged_ranges
 from gateway.pipeline.delivery.renamed import uplink_of
-from gateway.pipeline.flow.outbox import Background
-from gateway.pipeline.flow.stored_backlog import StoredBacklog
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.subscriptions import SERVER_PREFIX
 
@@ -20,37 +17,27 @@ _Key = tuple[str, Priority]  # stream name and lane
 class StrandedBacklogs:
     """The records of the journal's orphaned cursors that are not being delivered."""
 
-    def __init__(self, journal: Journal, reading: Background, *, has_settings: Callable[[str], bool]) -> None:
+    def __init__(self, journal: Journal, *, has_settings: Callable[[str], bool]) -> None:
         """`has_settings(stream)` returns whether the settings of a removed rule are still known."""
         self._journal: Final = journal
-        self._reading: Final = reading
         self._has_settings: Final = has_settings
-        self._backlogs: dict[_Key, StoredBacklog] = {}
+        self._backlogs: list[_Key] = []
         self._uplinks: Container[str] = ()
 
-    def update(self, draining: Container[_Key], known: Mapping[_Key, int], uplinks: Container[str]) -> None:
-        """Find the backlogs after a change. Those whose size is not `known` are counted in the background."""
-        journal, before = self._journal, self._backlogs
-        self._backlogs, self._uplinks = {}, uplinks
-        for lane, name in journal.orphans():
-            key, cursor = (name, lane), journal.saved_cursor(name, lane=lane)
-            if key in draining or cursor is None:
-                continue
-            if key in before:
-                self._backlogs[key] = before[key]
-            elif key in known:
-                self._backlogs[key] = StoredBacklog(max(journal.end(lane), _after(cursor.low)), known[key])
-            elif holes := unacknowledged_ranges(cursor, journal.end(lane)):
-                self._backlogs[key] = count_backlog(journal, lane, cursor, holes, self._reading)
+    def update(self, draining: Container[_Key], uplinks: Container[str]) -> None:
+        """Find the backlogs after a change."""
+        self._backlogs = [
+            (name, lane) for lane, name in self._journal.orphans() if (name, lane) not in draining
+        ]
+        self._uplinks = uplinks
 
     def counts(self) -> dict[str, int]:
-        """Return an upper bound of the number of records, by stream name."""
+        """Return the number of records, by stream name."""
         counts: Counter[str] = Counter()
-        for (name, lane), backlog in self._backlogs.items():
+        for name, lane in self._backlogs:
             cursor = self._journal.saved_cursor(name, lane=lane)
-            # the buffer's limits advance the cursor when they drop records
-            if cursor is not None and not cursor.is_configured and cursor.low < backlog.end:
-                counts[name] += backlog.records
+            if cursor is not None and not cursor.is_configured:
+                counts[name] += cursor.waiting
         return +counts
 
     def warnings(self) -> tuple[str, ...]:
@@ -65,7 +52,7 @@ class StrandedBacklogs:
         """Discard the backlogs of these streams, if they are still undeliverable. Return their `counts`."""
         counts = {name: count for name, count in self.counts().items() if name in streams}
         for name, lane in [key for key in self._backlogs if key[0] in counts]:
-            del self._backlogs[name, lane]
+            self._backlogs.remove((name, lane))
             self._journal.remove_cursor(name, lane=lane)
         return counts
 
@@ -77,8 +64,3 @@ class StrandedBacklogs:
             return f"a rule of uplink {uplink} that was changed or removed: restore the rule ({name})"
         what = "the uplink of this rule" if self._has_settings(name) else "its rule"
         return f"uplink {uplink}, which was removed: restore {what} ({name})"
-
-
-def _after(position: tuple[int, int]) -> tuple[int, int]:
-    """Return the next position. Records that are only in memory are beyond the end of their lane."""
-    return position[0], position[1] + 1

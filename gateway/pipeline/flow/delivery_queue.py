@@ -12,7 +12,7 @@ class DeliveryQueue:
     """Records that must all be delivered to one uplink, or to one group of a server's clients.
 
     A server calls `online` once the peer accepts data, then `take` until it returns None, and again after
-    each `on_wake` callback. An entry is a batch of one layout. Call `Entry.acknowledge` once the peer has
+    each `on_wake` callback. An entry is a batch of one layout. Call `Entry.delivered` once the peer has
     confirmed all of it, or `send_again` for entries that were unconfirmed when the peer disconnected.
     `offline` frees the memory: records that arrive meanwhile are read from the journal later, even after a
     restart. Entries of one point keep their order.
@@ -99,7 +99,7 @@ class DeliveryQueue:
 
     @property
     def backlog(self) -> int:
-        """Approximate number of unacknowledged records."""
+        """Number of unacknowledged records."""
         return sum(outbox.backlog for outbox in self.outboxes())
 
     @property

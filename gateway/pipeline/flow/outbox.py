@@ -8,11 +8,13 @@ from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
 
+from gateway.core.accounting import DropReason, RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.downsampling import Downsampler
 from gateway.pipeline.flow.stored_backlog import Reader, StoredBacklog, StoredRecord
+from gateway.pipeline.flow.stored_count import StoredCount
 
 Position: TypeAlias = tuple[int, int]
 """(epoch, seq), compared as a tuple."""
@@ -59,8 +61,16 @@ class Replay(msgspec.Struct, frozen=True):
 class Cursor(Protocol):
     """The persistent record of which positions have been acknowledged."""
 
-    def acknowledge(self, after: Position, upto: Position) -> None:
-        """Mark this outbox's records in (after, upto] as delivered."""
+    def acknowledge(self, after: Position, upto: Position) -> object:
+        """Mark the record at `upto` as finished. This outbox has no other record in (after, upto]."""
+        ...
+
+    def skip(self, after: Position, upto: Position) -> None:
+        """Pass the range (after, upto], which has no readable record of this outbox."""
+        ...
+
+    def is_acknowledged(self, position: Position) -> bool:
+        """Return whether the record at `position` is finished or was evicted."""
         ...
 
 
@@ -74,8 +84,12 @@ class Background(Protocol):
         ...
 
 
-class Entry(msgspec.Struct, eq=False, gc=False):
-    """A record in flight. The uplink decrements `waiting` as the record's messages are acknowledged."""
+class Entry(msgspec.Struct, eq=False):
+    """A record in flight. It leaves its queue through `delivered`, `set_aside` or `drop`.
+
+    The uplink decrements `waiting` as the record's messages are acknowledged. If parts of a record end
+    differently, the worst outcome counts.
+    """
 
     outbox: Outbox
     after: Position
@@ -85,10 +99,38 @@ class Entry(msgspec.Struct, eq=False, gc=False):
     is_historical: bool
     is_held: bool = False
     waiting: int = 0
+    counts: RecordCounts | None = None  # the receiver's counts, while an `Outbox` has the record in flight
+    aside_reason: str | None = None
+    drop_reason: DropReason | None = None
+
+    def delivered(self) -> None:
+        """Finish the record: the receiver has every part that was neither set aside nor dropped."""
+        self.outbox.acknowledge(self)
+
+    def set_aside(self, reason: str) -> None:
+        """Finish the record, which is on disk outside the journal and can be delivered later."""
+        self.set_part_aside(reason)
+        self.outbox.acknowledge(self)
+
+    def drop(self, reason: DropReason) -> None:
+        """Finish the record, which will never reach its receiver."""
+        self.drop_part(reason)
+        self.outbox.acknowledge(self)
+
+    def set_part_aside(self, reason: str) -> None:
+        """Count the record as set aside from now on, while its other parts stay in flight."""
+        if self.aside_reason is None and self.counts is not None:
+            self.counts.set_aside += 1
+        self.aside_reason = reason
+
+    def drop_part(self, reason: DropReason) -> None:
+        """Make the record count as dropped once it is finished. Its other parts are still sent."""
+        if self.drop_reason is None or self.drop_reason.is_configured:
+            self.drop_reason = reason
 
     def acknowledge(self) -> None:
-        """Mark the record as done: the peer has received it, or it was dead-lettered."""
-        self.outbox.acknowledge(self)
+        """Call `delivered`. This name remains for installed uplinks of contract 1."""
+        self.delivered()
 
 
 class _Hole:
@@ -122,12 +164,13 @@ class Outbox:
         replay: Replay,
         wake: Callable[[], None],
         fail: Callable[[BaseException], None],
-        dropped: Callable[[], int] = lambda: 0,
+        counts: RecordCounts | None = None,
+        stored_records: int = 0,
     ) -> None:
         """Initialise the outbox.
 
-        `holes` are the unacknowledged ranges up to `end`, the journal's last position at startup. `dropped()`
-        returns the total number of records that the journal evicted because the buffer was full.
+        `holes` are the unacknowledged ranges up to `end`, the journal's last position at startup. They
+        contain `stored_records` records, which `counts` already has as accepted.
         `on_commit(callback)` calls back once all records offered so far are on disk.
         """
         self._cursor = cursor
@@ -138,11 +181,9 @@ class Outbox:
         self._replay = replay
         self._wake = wake
         self._fail = fail
-        self._dropped = dropped
-        self._seen_dropped = dropped()
-        self._reported_lost = 0
-        self._held_dropped = 0  # evicted records that were in flight (the oldest) and may still arrive
-        self._lost = 0
+        self.counts: Final = counts or RecordCounts()
+        self._unread: Final = StoredCount(self.counts, stored_records)
+        self._taken: Final[dict[Position, Entry]] = {}  # in flight or held
         self._holes: deque[_Hole] = deque()
         for after, upto in holes:
             if len(self._holes) < HOLES_MAX:
@@ -166,11 +207,9 @@ class Outbox:
         self.joined = 0  # holes merged because there were too many
         self.traffic = ("", 1.0)  # the rule's traffic class and its bandwidth weight
         self.thinning: Downsampler | None = None  # downsampling of records that are replayed from the journal
-        self.downsampled = 0  # records that downsampling dropped
         self.downsampled_values = 0
         self.is_compressing = False  # on a slow link: downsample the backlog and keep messages small
         self.is_paused = False  # the rule waits until the network link is no longer slow
-        self.unstored = 0  # records or ranges that were neither stored on disk nor sent live
         self._is_journal_working = True
         self._ahead: tuple[Outbox, ...] = ()
         self._on_filled: Callable[[], None] | None = None  # see `notify_when_filled`
@@ -185,6 +224,7 @@ class Outbox:
         position = (batch.epoch, batch.seq)
         self._last = position
         self.offered += 1
+        self.counts.accepted += 1
         if self._on_filled is not None:
             self._notify_filled()
         if not self.is_online:
@@ -266,24 +306,40 @@ class Outbox:
         entry.is_held = True
 
     def acknowledge(self, entry: Entry) -> None:
-        """Mark `entry` as delivered and advance the cursor."""
-        if self._dropped() != self._seen_dropped or self._held_dropped:
-            self._count_lost()
-            self._held_dropped = max(0, self._held_dropped - 1)
+        """Count the outcome of `entry` and advance the cursor. Uplinks call the entry's methods instead."""
+        counts = entry.counts
+        if counts is None:  # it is finished already, or was requeued
+            return
+        entry.counts = None
+        del self._taken[entry.position]
         self.in_flight -= not entry.is_held
+        if self._unread.evicted:
+            self._unread.evicted.pop(entry.position, None)
+        if entry.drop_reason is not None:
+            counts.accepted += entry.aside_reason is not None  # that part is a record of its own now
+            counts.drop(entry.drop_reason)
+        elif entry.aside_reason is None:
+            counts.delivered += 1
         self._cursor.acknowledge(entry.after, entry.position)
         if self.is_followed and self.is_done:
             self._wake()
 
     def requeue(self, entry: Entry) -> None:
         """Requeue an entry that was not delivered, so that it is read from the journal again."""
-        self.in_flight -= not entry.is_held
-        if self.stored is not None and entry.position <= self.stored.end:
-            self.stored.records += 1
+        if entry.counts is None:
+            return
+        self._take_back(entry)
         self._leave_first_hole()
         self._put_back(entry.after, entry.position)
         self._notify_filled()
         self._wake()
+
+    def _take_back(self, entry: Entry) -> None:
+        entry.counts = None
+        del self._taken[entry.position]
+        self.in_flight -= not entry.is_held
+        self.counts.accepted += entry.aside_reason is not None  # it is both set aside and waiting now
+        self._unread.put(entry.position)
 
     def pause(self, *, is_paused: bool) -> None:
         """Pause or resume sending. Records that arrive during a pause are kept for later."""
@@ -298,35 +354,24 @@ class Outbox:
 
     @property
     def lost(self) -> int:
-        """Number of records that the journal has evicted since this outbox was created, except those in
-        flight.
-        """
-        self._count_lost()
-        return self._lost
+        """Number of records that the journal has lost since this outbox was created."""
+        return self._unread.lost
 
     def has_new_gap(self) -> bool:
         """Return whether records have been lost since the previous call."""
-        before, self._reported_lost = self._reported_lost, self.lost + self.unstored + self.downsampled
-        return self._reported_lost > before
-
-    def _count_lost(self) -> None:
-        dropped = self._dropped()
-        still_in_flight = min(dropped - self._seen_dropped, self.in_flight - self._held_dropped)
-        self._held_dropped += still_in_flight
-        self._lost += dropped - self._seen_dropped - still_in_flight
-        self._seen_dropped = dropped
+        has_gap, self._unread.has_gap = self._unread.has_gap, False
+        return has_gap
 
     @property
     def backlog(self) -> int:
-        """Approximate number of unacknowledged records. It may include sequence numbers of other streams."""
-        stored = self.stored if self.has_earlier_run_backlog else None
-        end = (0, 0) if stored is None else stored.end
-        records = 0 if stored is None else max(1, stored.records - (self._dropped() - stored.dropped))
-        for hole in self._holes:
-            after, upto = max(hole.after, end), hole.upto
-            if upto > after:
-                records += upto[1] - after[1] if upto[0] == after[0] else max(1, upto[1])
-        return self.in_flight + len(self._tail) + records
+        """Number of records that are unsent or in flight."""
+        return self.in_flight + len(self._tail) + self._unread.records
+
+    @property
+    def waiting(self) -> int:
+        """Number of records without an outcome. Unlike `backlog`, it includes the held ones."""
+        taken = sum(entry.aside_reason is None for entry in self._taken.values())
+        return taken + len(self._tail) + self._unread.records
 
     @property
     def has_earlier_run_backlog(self) -> bool:
@@ -357,6 +402,34 @@ class Outbox:
             HOLES.at(len(self._holes), HOLES_MAX, self.joined),
         )
 
+    # Called by the ledger
+
+    def on_evicted(self, reason: DropReason, records: int, upto: Position) -> None:
+        """Account for the records up to `upto`, which exceeded a limit of the buffer."""
+        in_memory = (*self._taken, *(position for _, position, _, _ in self._tail))
+        self._unread.evict(reason, records, [position for position in in_memory if position <= upto])
+
+    def on_thinned(self, records: int) -> None:
+        """Account for records that thinning removed from the journal."""
+        is_reading = bool(self._holes) and self._holes[0].reader is not None  # possibly the replaced file
+        self._unread.thin(records, read_max=self.waiting if is_reading else len(self._taken) + self.window)
+
+    def close(self, stored_records: int) -> None:
+        """Return all records to the journal, which has `stored_records` of them. Ignore later outcomes."""
+        self.offline()
+        for entry in list(self._taken.values()):
+            self._take_back(entry)
+        self._leave_first_hole()
+        self._holes.clear()
+        self._unread.finish(self._missing_reason, remaining=stored_records)
+        # The journal repeats records whose acknowledgement it has discarded, or that it could not write.
+        self.counts.accepted += stored_records - self._unread.records
+        self._unread.records = 0
+
+    @property
+    def _missing_reason(self) -> DropReason:
+        return DropReason.DAMAGED if self._is_journal_working else DropReason.UNSTORED
+
     # Live records
 
     def _take_live(self) -> Entry:
@@ -367,7 +440,10 @@ class Outbox:
             self._credit = min(_CREDIT_MAX, self._credit + share / max(1e-3, 1 - share))
         self.in_flight += 1
         self.sent += 1
-        return Entry(self, after, position, batch, stream, False)
+        entry = self._taken[position] = Entry(
+            self, after, position, batch, stream, False, False, 0, self.counts
+        )
+        return entry
 
     def _spill_oldest(self) -> None:
         after, position, batch, _stream = self._tail.popleft()
@@ -375,8 +451,10 @@ class Outbox:
         self._add_hole(after, position)
 
     def _add_hole(self, after: Position, upto: Position) -> None:
+        records = self._unread.records
+        self._unread.put(upto)
         if not self._is_journal_working:
-            self.unstored += 1
+            self._unread.drop(DropReason.UNSTORED, self._unread.records - records)
             return
         holes = self._holes
         if holes and (holes[-1].upto >= after or len(holes) >= HOLES_MAX):
@@ -413,15 +491,16 @@ class Outbox:
             entry = self._next_stored()
             if entry is None or self.thinning is None or self.thinning.keeps(entry.batch):
                 return entry
-            self.downsampled += 1
+            self._unread.has_gap = True
             self.downsampled_values += len(entry.batch.values)
             self.sent -= 1
             self.replayed -= 1
-            self.acknowledge(entry)
+            entry.drop(DropReason.THINNED)
         return None
 
     def _next_stored(self) -> Entry | None:
         hole = self._holes[0]
+        self._skip_finished(hole)
         if not self._chunk:
             self._read(hole)
             return None
@@ -431,22 +510,30 @@ class Outbox:
             return self._next_stored() if self._holes else None
         self._chunk.popleft()
         if self.stored is not None and record.position <= self.stored.end:
-            self.stored.records -= 1
             self.stored.oldest_ns = record.batch.time_ns()
         after, hole.after = hole.after, record.position
-        if record.position == hole.upto:
-            self._close(hole)
+        if self._unread.records:
+            self._unread.records -= 1
+        elif self.joined:  # a duplicate from a merged hole
+            self.counts.accepted += 1
         self.in_flight += 1
         self.sent += 1
         self.replayed += 1
-        return Entry(
-            self,
-            after=after,
-            position=record.position,
-            batch=record.batch,
-            stream=record.stream,
-            is_historical=True,
+        entry = self._taken[record.position] = Entry(
+            self, after, record.position, record.batch, record.stream, is_historical=True, counts=self.counts
         )
+        if record.position == hole.upto:
+            self._close(hole)
+        return entry
+
+    def _skip_finished(self, hole: _Hole) -> None:
+        """Discard read-ahead records that were evicted meanwhile, or that a merged hole repeats."""
+        while self._chunk and (position := self._chunk[0].position) <= hole.upto:
+            if position not in self._taken and not self._cursor.is_acknowledged(position):
+                return
+            if position not in self._taken:
+                self._cursor.skip(hole.after, position)
+            hole.after = self._chunk.popleft().position
 
     def disk_failed(self) -> None:
         """Stop waiting for commits, because the journal has failed and the gateway continues without it."""
@@ -471,13 +558,17 @@ class Outbox:
             reader.close()
 
     def _close(self, hole: _Hole) -> None:
-        """Remove a finished hole, and acknowledge the part of it that the journal no longer has."""
+        """Remove a finished hole, and skip the part of it that the journal no longer has."""
         if hole.after < hole.upto:
-            self._cursor.acknowledge(hole.after, hole.upto)
+            self._cursor.skip(hole.after, hole.upto)
         if hole.reader is not None:
             hole.reader.close()
         self._holes.popleft()
         self._chunk.clear()
+        if not self._holes:
+            self._unread.finish(self._missing_reason)
+            if not self._taken:
+                self._unread.forget_thinning()
 
     def _read(self, hole: _Hole) -> None:
         if self._busy_reader is not None or self._awaits_commit:
@@ -502,7 +593,6 @@ class Outbox:
                 self._on_commit(self._committed_more)
                 return
             elif not records and reader.is_at_end:
-                self.unstored += 1
                 self._close(hole)
             self._wake()
 
@@ -511,7 +601,7 @@ class Outbox:
             if self._is_journal_working or not isinstance(error, StorageError):
                 self._fail(error)
                 return
-            self.unstored += 1  # the disk has already failed, and the gateway continues without it
+            # the disk has already failed, and the gateway continues without it
             if self._holes and self._holes[0] is hole:
                 self._close(hole)
             self._wake()

@@ -8,6 +8,7 @@ from typing import Protocol
 
 import msgspec
 
+from gateway.core.accounting import DropReason
 from gateway.pipeline.flow.outbox import Entry, Position
 
 
@@ -39,6 +40,8 @@ class RejectedMessage(msgspec.Struct, eq=False, gc=False):
     position: Position
     is_probe: bool = False  # sent to find out whether the receiver accepts the topic again
     is_disruptive: bool = False  # as in the last `Rejection` of its topic
+    drop_reason: DropReason | None = None  # set before `accepted` if it was not delivered after all
+    is_moved: bool = False  # set before `accepted` if its record was set aside in another place
 
 
 class RejectedStore(Protocol):
@@ -72,7 +75,7 @@ class RejectedStore(Protocol):
     ) -> None:
         """Store one message of `entry`; `rejection` is None if it was not sent because of `holds`.
 
-        Once it is on disk, `entry.waiting` is decremented, and the entry is acknowledged if that gives 0.
+        Once it is on disk, `entry.waiting` is decremented, and the entry ends as set aside if that gives 0.
         `in_flight` is the number of unacknowledged messages of the topic, including this one.
         """
         ...

@@ -15,6 +15,7 @@ import msgspec
 
 from gateway.config.models import Uplink as UplinkModel
 from gateway.config.site import PublishRule, Site, UplinkSpec
+from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -109,6 +110,7 @@ class Route(msgspec.Struct, frozen=True):
     qos: int
     retain: bool
     live_first: bool
+    unselected: frozenset[int] = frozenset()  # the layout's columns that the rule's `where` excludes
 
 
 Routes: TypeAlias = Callable[[str, Layout], Sequence[Route]]
@@ -203,6 +205,8 @@ class UplinkPorts(msgspec.Struct, frozen=True, kw_only=True):
     # (topic, payload); see `DocumentIntake.accept`
     accept_document: Callable[[bytes, bytes], Awaitable[None]]
     refused: RejectedStore | None = None  # stores rejected messages; always set in a running gateway
+    # the counts of a stream, for an uplink that keeps set-aside records in a file of its own
+    counts: Callable[[str], RecordCounts] = lambda _stream: RecordCounts()
 
 
 @runtime_checkable

@@ -11,7 +11,7 @@ from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.pipeline.flow.uplink import Route
 from gateway.pipeline.plan.presentation import with_current_labels
-from gateway.pipeline.plan.subscriptions import stream_name
+from gateway.pipeline.plan.subscriptions import rule_subscription, stream_name
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.payload import Format, TimeUnit
@@ -140,5 +140,13 @@ class RuleCompiler:
                 qos=rule.qos,
                 retain=model.retain,
                 live_first=model.buffer.replay.live_first,
+                unselected=_unselected(rule, layout),
             ),
         )
+
+
+def _unselected(rule: PublishRule, layout: Layout) -> frozenset[int]:
+    """Return the columns that a rule with `where` omits. Other rules select the same columns for ever."""
+    if not rule.model.where:
+        return frozenset()
+    return frozenset(range(len(layout))).difference(rule_subscription(rule).columns(layout))

@@ -212,6 +212,12 @@ def keep_ns(buffer: Buffer, lane: Priority) -> int:
     return buffer.keep_ns if alarm_limit is None else alarm_limit
 
 
+def is_keep_configured(buffer: Buffer, lane: Priority) -> bool:
+    """Return whether the user wrote the age limit that `keep_ns` returns."""
+    has_alarm_limit = lane is Priority.ALARM and buffer.alarms.keep_ns is not None
+    return has_alarm_limit or "keep_ns" in buffer.model_fields_set
+
+
 def lane_bytes(site: Site, lane: Priority) -> int:
     """Return a lane's share of the journal's size limit.
 

@@ -12,6 +12,7 @@ import msgspec
 from gateway.aio.crashes import TaskProblem
 from gateway.aio.logs import extra_fields
 from gateway.config.site import Site
+from gateway.core.accounting import Account
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.formatting import rfc3339
 from gateway.core.frames import FrameLog, FrameSource
@@ -68,10 +69,12 @@ class Status:
         clock: Clock,
         site: Site,
         crashes: Callable[[], Sequence[TaskProblem]] = tuple,
+        receivers: Callable[[], tuple[Account, ...]] = tuple,
     ) -> None:
         """`parts()` returns all parts that report status, keyed by their field name in `/v1/status`."""
         self._hub = hub
         self._parts = parts
+        self._receivers = receivers
         self._clock = clock
         self._site = site
         # errors for which the last reload rejected the configuration on disk
@@ -155,6 +158,7 @@ class Status:
             points=self._board.counts(self._hub.image.views()),
             points_per_s=self._rates.per_second("points"),
             changes_per_s=self._rates.per_second("changes"),
+            receivers=self._receivers(),
             notices=tuple(self._notices.last),
             health=_health_of(report),
             components=tuple(

@@ -13,6 +13,7 @@ from typing import Any, Literal, Protocol, TypeAlias
 
 import msgspec
 
+from gateway.core.accounting import Account, DataLoss
 from gateway.core.formatting import rfc3339
 from gateway.core.metrics import Family
 from gateway.core.point import Point, Value
@@ -346,6 +347,8 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     links: tuple[LinkStatus, ...] = ()
     servers: tuple[ServerStatus, ...] = ()
     uplinks: tuple[UplinkStatus, ...] = ()
+    receivers: tuple[Account, ...] = ()
+    losses: tuple[DataLoss, ...] = ()  # not acknowledged yet
     bridges: tuple[BridgeStatus, ...] = ()
     cluster: ClusterView | None = None
     journal: JournalStatus

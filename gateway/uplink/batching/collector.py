@@ -14,7 +14,7 @@ from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import Routes, UplinkFeed
 from gateway.uplink.batching.pending import PendingRows
 from gateway.uplink.batching.sink import Record, Row, Sink
-from gateway.uplink.undeliverable import UndeliverableRecords
+from gateway.uplink.undeliverable import UndeliverableRecords, drop_unrouted
 
 T = TypeVar("T")
 
@@ -101,13 +101,16 @@ class Collector(Generic[T]):
 
     def _add(self, entry: Entry, pending: PendingRows[T]) -> None:
         try:
-            rows = self._sink.encode(self._encoding.record(entry))
+            record = self._encoding.record(entry)
+            if record.rule is not None and record.rule.model.topic:
+                drop_unrouted(entry, record.routes(entry.stream, entry.batch.layout))
+            rows = self._sink.encode(record)
         except Exception as error:  # noqa: BLE001 - a record that cannot be encoded must not block the next
             self._undeliverable.encoding_failed(entry, error)
             rows = ()
         entry.waiting += len(rows)
         if not entry.waiting:
-            entry.acknowledge()
+            entry.delivered()
             return
         entry.outbox.sent_bytes += pending.add(rows, entry, len(entry.batch.values))
         self.has_alarm |= self.queue.is_urgent(entry)

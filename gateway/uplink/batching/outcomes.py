@@ -39,7 +39,7 @@ class JournalOutcomes(Generic[T]):
                 continue
             origin.waiting -= 1
             if not origin.waiting:
-                origin.acknowledge()
+                origin.delivered()
         self._counters.acknowledged += count
 
     def refused(self, row: Row[T], origin: Origin, reason: str) -> None:

@@ -15,7 +15,7 @@ from gateway.core.errors import Problem, StorageError
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import Counters, UplinkFeed, UplinkPorts, UplinkReport
-from gateway.uplink.undeliverable import UndeliverableRecords
+from gateway.uplink.undeliverable import UndeliverableRecords, drop_unrouted
 
 _log = logging.getLogger("gateway.uplink")
 
@@ -104,7 +104,7 @@ class DocumentsWriter:
                 done = [task.result() for task in stored]
                 count = done.index(False) if False in done else len(done)
                 for entry in entries[:count]:
-                    entry.acknowledge()
+                    entry.delivered()
                 self._counters.acknowledged += count
                 entries, self._in_flight = entries[count:], len(entries) - count
                 self._failures = self._failures + 1 if entries else 0
@@ -121,9 +121,11 @@ class DocumentsWriter:
 
     async def _try_store(self, entry: Entry) -> bool:
         try:
+            routes = self._feed.routes(entry.stream, entry.batch.layout)
+            drop_unrouted(entry, routes)
             messages = [
                 message
-                for route in self._feed.routes(entry.stream, entry.batch.layout)
+                for route in routes
                 for message in route.messages(entry.batch, historical=entry.is_historical)
             ]
         except Exception as error:  # noqa: BLE001 - a record that cannot be encoded must not block the next

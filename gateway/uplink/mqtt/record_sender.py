@@ -10,13 +10,14 @@ from typing import Final
 import msgspec
 
 from gateway.client.mqtt.wire.session import ClientSession
+from gateway.core.accounting import DropReason
 from gateway.core.batch import Cause
 from gateway.core.point import Layout
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry, Position
 from gateway.pipeline.flow.rejected import RejectedStore, Rejection
 from gateway.pipeline.flow.uplink import Route, Routes
-from gateway.uplink.undeliverable import UndeliverableRecords
+from gateway.uplink.undeliverable import UndeliverableRecords, drop_unrouted
 
 OVERHEAD_BYTES: Final = 10  # overhead per message, in addition to topic and payload
 
@@ -85,14 +86,17 @@ class RecordSender:
     def enqueue(self, entries: Sequence[Entry]) -> None:
         """Encode records and queue their messages ahead of any partly sent record.
 
-        A record that no longer matches any rule is acknowledged at once.
+        A record that no longer matches any rule is dropped at once.
         """
         blocks: list[_Block] = []
         for entry in entries:
             before, batch, is_urgent = len(blocks), entry.batch, self._feed.is_urgent(entry)
             is_past = entry.is_historical or batch.cause is Cause.HISTORY
             try:
-                for route in self.routes(entry.stream, batch.layout):
+                routes = self.routes(entry.stream, batch.layout)
+                if not routes or routes[0].unselected:  # spares most records the call
+                    drop_unrouted(entry, routes)
+                for route in routes:
                     if messages := route.messages(batch, historical=is_past):
                         if entry.outbox.is_compressing:
                             messages = [(topic, compress_if_smaller(payload)) for topic, payload in messages]
@@ -104,7 +108,7 @@ class RecordSender:
                 entry.waiting = 0
                 self._undeliverable.encoding_failed(entry, error)
             if not entry.waiting:
-                entry.acknowledge()
+                entry.delivered()
         self._blocks.extendleft(reversed(blocks))
 
     def send(self, messages: int, room_bytes: int) -> tuple[int, int, bool]:
@@ -169,7 +173,7 @@ class RecordSender:
             self._undeliverable.rejected(entry, "" if rejection is None else rejection.reason, rule=rule)
             entry.waiting -= 1
             if not entry.waiting:
-                entry.acknowledge()
+                entry.drop(DropReason.REJECTED)
             return
         routes = self.routes(entry.stream, entry.batch.layout)
         route = next((route for route in routes if route.rule == rule), None)  # a reload may have removed it

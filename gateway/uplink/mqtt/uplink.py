@@ -357,7 +357,7 @@ class MqttUplink:
                 counts[rule] = counts.get(rule, 0) + count
                 entry.waiting -= count
                 if not entry.waiting:
-                    entry.outbox.acknowledge(entry)
+                    entry.delivered()
             elif token.__class__ is DocumentMessage:
                 token.complete()
             elif token.__class__ is RejectedMessage and self._store is not None:

@@ -22,6 +22,7 @@ from gateway.client.sparkplug.wire.node import EdgeNode
 from gateway.client.sparkplug.wire.payload import Metric, decode_payload, value_of
 from gateway.client.sparkplug.wire.topics import MessageType
 from gateway.config.site import PublishRule, Site, UplinkSpec
+from gateway.core.accounting import DropReason
 from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
@@ -105,11 +106,13 @@ class CompiledSparkplug:
             ),
             number=number.consume,
             plant=plant,
+            counts=ports.counts,
             store=DeadDeviceStore(
                 ports.state / STATE_SUBDIR / name,
                 filesystem=ports.filesystem,
                 run_in_thread=ports.run_in_thread,
                 launch=ports.launch,
+                on_lost=lambda: ports.counts(name).drop(DropReason.DAMAGED, 0),
             ),
             on_command=commands.on_command,
             failed_commands=lambda: commands.failures,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -48,8 +48,16 @@ class DeadDeviceStore:
     """
 
     def __init__(
-        self, path: Path, *, filesystem: FileSystem, run_in_thread: RunInThread, launch: Launch
+        self,
+        path: Path,
+        *,
+        filesystem: FileSystem,
+        run_in_thread: RunInThread,
+        launch: Launch,
+        on_lost: Callable[[], None] = lambda: None,
     ) -> None:
+        """`on_lost()` is called if the saved records cannot be read."""
+        self._on_lost = on_lost
         self._filesystem = filesystem
         self._run_in_thread = run_in_thread
         self._launch = launch
@@ -68,10 +76,14 @@ class DeadDeviceStore:
         if self._is_loaded:
             return {}, records
 
+        is_lost = False
+
         def read() -> None:
+            nonlocal is_lost
             try:
                 records.extend(decode_records(self._records_file.read()))
             except (StorageError, msgspec.MsgspecError, ValueError) as error:
+                is_lost = True
                 _log.error(
                     "the deferred values of dead Sparkplug devices are lost", extra=_log_context(error)
                 )
@@ -82,6 +94,9 @@ class DeadDeviceStore:
 
         await self._run_in_thread(read)
         self._is_loaded = True
+        if is_lost:
+            self._version = -1  # replaces the file, so that the loss is reported only once
+            self._on_lost()
         return dict(self._deaths), records
 
     def save(self, deaths: Deaths, deferred: DeferredBatches, now_ns: int) -> None:

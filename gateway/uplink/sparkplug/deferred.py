@@ -2,7 +2,7 @@
 
 Sparkplug allows no DDATA between DDEATH and DBIRTH, but the gateway still has results for such a device: a
 window ends, for example. A record that stayed unacknowledged for as long as a device is away would stop the
-uplink's cursor for all other devices. So it moves to this queue, and is acknowledged in the journal as soon
+uplink's cursor for all other devices. So it is set aside in this queue, and leaves the journal as soon
 as the queue is saved or the record is delivered.
 """
 
@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable
 from typing import Final, TypeAlias, cast
 
+from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.pipeline.flow.outbox import Entry, Outbox, Position
@@ -33,7 +34,9 @@ Key: TypeAlias = tuple[Position, str]
 class DeferredBatches:
     """The deferred records of one uplink. It acts as the outbox of the entries that `take` returns."""
 
-    def __init__(self) -> None:
+    def __init__(self, counts: Callable[[str], RecordCounts]) -> None:
+        """`counts(stream)` returns the counts of a rule."""
+        self._counts: Final = counts
         self._records: dict[Key, Batch] = {}  # until their delivery is confirmed
         self._waiting: dict[str, dict[Key, None]] = {}  # by device: not in flight, in order
         self._unsaved: dict[Key, Entry] = {}  # the originals that the journal must still keep
@@ -58,11 +61,11 @@ class DeferredBatches:
         """Add a record, and take responsibility for acknowledging it."""
         key = entry.position, entry.stream
         if key in self._records:  # the journal repeats it after a crash
-            entry.acknowledge()
+            self._set_aside(entry)
             return
         entry.outbox.hold(entry)
         self._unsaved[key] = entry
-        self.restore([(key, entry.batch)])
+        self._queue(key, entry.batch)
         self.version += 1
 
     def release(self, device: str) -> bool:
@@ -104,15 +107,29 @@ class DeferredBatches:
 
     def restore(self, records: Iterable[tuple[Key, Batch]]) -> None:
         """Queue records that were saved."""
-        for key, batch in records:
-            self._records[key] = batch
-            self._waiting.setdefault(batch.layout.device, {})[key] = None
+        for (position, stream), batch in records:
+            counts = self._counts(stream)
+            if position not in counts.deferred:
+                counts.deferred[position] = 1
+                counts.adopt()
+            self._queue((position, stream), batch)
+
+    def _queue(self, key: Key, batch: Batch) -> None:
+        self._records[key] = batch
+        self._waiting.setdefault(batch.layout.device, {})[key] = None
 
     def on_saved(self, keys: Iterable[Key]) -> None:
         """Acknowledge records in the journal, which need not keep them any longer."""
         for key in keys:
             if (original := self._unsaved.pop(key, None)) is not None:
-                original.acknowledge()
+                self._set_aside(original)
+
+    def _set_aside(self, entry: Entry) -> None:
+        counts = self._counts(entry.stream)
+        if entry.counts is None:
+            counts.adopt()
+        counts.deferred[entry.position] += 1
+        entry.set_aside("its device is dead")
 
     # The `Outbox` methods
 
@@ -120,10 +137,16 @@ class DeferredBatches:
         """Do nothing: a record stays in the queue until it is acknowledged."""
 
     def acknowledge(self, entry: Entry) -> None:
-        """Remove a delivered record."""
+        """Remove a record that has an outcome."""
         self._remove((entry.position, entry.stream))
+        counts = self._counts(entry.stream)
+        copies = counts.deferred.pop(entry.position, 0)
+        if entry.aside_reason is None or entry.drop_reason is not None:
+            counts.resolve(entry.drop_reason, copies)
+        else:
+            counts.hand_over(copies)
 
     def requeue(self, entry: Entry) -> None:
         """Queue a record for retransmission."""
         key = entry.position, entry.stream
-        self.restore([(key, self._records[key])])
+        self._queue(key, self._records[key])

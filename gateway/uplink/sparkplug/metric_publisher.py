@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final, cast
 
 from gateway.client.sparkplug.wire.columns import BirthRow
 from gateway.client.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.client.sparkplug.wire.parts import parts
+from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch, Cause
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
@@ -32,7 +33,9 @@ class MetricPublisher:
     fails.
     """
 
-    def __init__(self, *, node: EdgeNode, plant: Plant, clock: Clock) -> None:
+    def __init__(
+        self, *, node: EdgeNode, plant: Plant, clock: Clock, counts: Callable[[str], RecordCounts]
+    ) -> None:
         self._node = node
         self._plant = plant
         self._clock = clock
@@ -44,7 +47,7 @@ class MetricPublisher:
         self._awaiting_response: Final[set[str]] = (
             set()
         )  # dead before the restart, and without a response since
-        self.deferred: Final = DeferredBatches()
+        self.deferred: Final = DeferredBatches(counts)
 
     @property
     def needs_rebirth(self) -> bool:

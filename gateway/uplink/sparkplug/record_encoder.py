@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from gateway.client.sparkplug.wire.node import EdgeNode, Outgoing
+from gateway.core.accounting import DropReason
 from gateway.core.batch import Batch
 from gateway.pipeline.flow.batch_rows import select_rows
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
@@ -104,14 +105,14 @@ class RecordEncoder:
         if len(self._out) > queued:
             self._out[-1] = (self._out[-1][0], entry)  # the record counts as sent with its last message
         else:
-            entry.acknowledge()
+            entry.delivered()  # unless encoding failed, a DDEATH has reported its values
 
     def _set_aside(self, entry: Entry, unsent: Batch, *, is_whole: bool = False) -> None:
         """Move the values that the births do not define to the store, which acknowledges the record."""
         values = undefined_values(self._node, unsent)
         if self._rejected is None:
             self._undeliverable.rejected(entry, values.rejection.reason)
-            entry.acknowledge()
+            entry.drop(DropReason.NOT_CONFIGURED)
             return
         if not self._rejected.owns(entry):
             self._undeliverable.count()
@@ -131,7 +132,7 @@ class RecordEncoder:
         device = entry.batch.layout.device
         if device in self._publisher.forbidden:
             if not self._store_rejected(entry, Rejection(HANG_UP, RejectionScope.TOPIC)):
-                entry.acknowledge()
+                entry.drop(DropReason.REJECTED)
             return True
         if is_past:
             reason = self._publisher.check_size(entry, self._packet_max())

@@ -152,8 +152,10 @@ class RejectedRecords:
         """Do nothing: a record stays in the store until it is acknowledged."""
 
     def acknowledge(self, entry: Entry) -> None:
-        """Mark a stored record as delivered."""
-        self.store.accepted(self._taken.pop(entry))
+        """Remove a stored record that has an outcome."""
+        message = self._taken.pop(entry)
+        message.drop_reason, message.is_moved = entry.drop_reason, entry.aside_reason is not None
+        self.store.accepted(message)
 
     def requeue(self, entry: Entry) -> None:
         """Return a record to the store for a later retry."""

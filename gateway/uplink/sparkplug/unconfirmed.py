@@ -48,21 +48,21 @@ class UnconfirmedDeliveries:
     def add(self, entry: Entry, now_ns: int) -> None:
         """Retain a record that the broker has read."""
         if not self._hold_ns:
-            entry.acknowledge()
+            entry.delivered()
             return
         entry.outbox.hold(entry)
         entry.batch = _IN_THE_JOURNAL  # its values need not stay in memory
         self._entries.append((now_ns, entry))
         if len(self._entries) > HELD_MAX:
             self._released += 1
-            self._entries.popleft()[1].acknowledge()
+            self._entries.popleft()[1].delivered()
 
     def release(self, now_ns: int) -> None:
         """Acknowledge records older than the hold time, within which a host failure
         would have been reported.
         """
         while self._entries and self._entries[0][0] + self._hold_ns <= now_ns:
-            self._entries.popleft()[1].acknowledge()
+            self._entries.popleft()[1].delivered()
 
     def set_host(self, since: int | None) -> list[Entry]:
         """Set the current host by its STATE timestamp. If it has changed, return the records to resend."""

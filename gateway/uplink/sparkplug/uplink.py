@@ -28,6 +28,7 @@ from gateway.client.mqtt.wire.session import ClientSession, State
 from gateway.client.sparkplug.wire.columns import NO_NAMES
 from gateway.client.sparkplug.wire.commands import MetricCommand, RejectedMetric
 from gateway.client.sparkplug.wire.node import EdgeNode, HostOffline, Ignored
+from gateway.core.accounting import RecordCounts
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
@@ -94,6 +95,7 @@ class SparkplugUplink:
         echo_history: EchoHistory | None = None,
         broker: Callable[[], str] = str,
         failed_commands: Callable[[], int] = int,
+        counts: Callable[[str], RecordCounts] = lambda _stream: RecordCounts(),
     ) -> None:
         """Initialise the uplink.
 
@@ -127,7 +129,7 @@ class SparkplugUplink:
         self._feed: Final = DeliveryQueue()
         self._metrics: Mapping[Layout, Sequence[int]] = {}
         self._connecting_ns = 0  # when CONNECT was sent
-        self._publisher: Final = MetricPublisher(node=node, plant=plant, clock=clock)
+        self._publisher: Final = MetricPublisher(node=node, plant=plant, clock=clock, counts=counts)
         births = None if echo_history is None else BirthEchoes(node.address, echo_history)
         self._echoes: Final = Echoes(node.address) if needs_echo else births
         self._filters: Final = node.subscriptions() + (() if self._echoes is None else self._echoes.filters)

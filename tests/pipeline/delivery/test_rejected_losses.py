@@ -9,6 +9,7 @@ import pytest
 
 from gateway.api.rejected import rejected_message_routes
 from gateway.client.mqtt.wire.terms import Version
+from gateway.core.accounting import RecordCounts
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import ComponentState
 from gateway.disk.filesystem import RealFileSystem
@@ -78,7 +79,9 @@ def test_messages_of_a_removed_uplink_are_kept_reported_and_can_be_discarded(
         stores = RejectedStores(
             clock=Clock(),
             hub=None,
-            deliveries=SimpleNamespace(for_consumer=lambda _name: []),
+            deliveries=SimpleNamespace(
+                for_consumer=lambda _name: [], ledger=SimpleNamespace(counts=lambda _stream: RecordCounts())
+            ),
             filesystem=RealFileSystem(),
             state=tmp_path,
             launch=lambda _name, work: tasks.append(asyncio.ensure_future(work)),

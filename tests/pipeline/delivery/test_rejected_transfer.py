@@ -7,6 +7,7 @@ import contextlib
 from types import SimpleNamespace
 
 from gateway.api.rejected import PATH, rejected_message_routes
+from gateway.core.accounting import RecordCounts
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery.rejected_stores import RejectedStores
 from gateway.runtime.uplink_health import orphaned_components
@@ -37,7 +38,9 @@ async def orphaned_store(state, **kinds):
     stores = RejectedStores(
         clock=Clock(),
         hub=None,
-        deliveries=SimpleNamespace(for_consumer=lambda _name: []),
+        deliveries=SimpleNamespace(
+            for_consumer=lambda _name: [], ledger=SimpleNamespace(counts=lambda _stream: RecordCounts())
+        ),
         filesystem=RealFileSystem(),
         state=state,
         launch=lambda _name, work: tasks.append(asyncio.ensure_future(work)),

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.point import Priority
 from gateway.pipeline.delivery.deliveries import SpoolCursor, safe_position
@@ -64,10 +65,17 @@ class Setup:
             replay=self.replay,
             wake=self._wake,
             fail=self.failures.append,
+            counts=self._counts(),
+            stored_records=self.cursor.waiting,
         )
 
     def _bench(self, clock: ManualClock | None = None) -> Bench:
         return Bench(self.disk, clock=clock)
+
+    def _counts(self) -> RecordCounts:
+        counts = RecordCounts()
+        counts.accepted = self.cursor.waiting
+        return counts
 
     def _open(self, after: Position) -> Reader:
         reader = self.bench.journal.reader(self.cursor, after)
@@ -117,7 +125,7 @@ class Setup:
             self.thread.step()
             while (entry := self.outbox.take()) is not None:
                 entries.append(entry)
-                entry.acknowledge()
+                entry.delivered()
         return entries
 
 
@@ -157,6 +165,8 @@ class SpillSetup(Setup):
             replay=self.replay,
             wake=self._wake,
             fail=self.failures.append,
+            counts=self._counts(),
+            stored_records=self.cursor.waiting,
         )
 
     def _spill(self, batch: Batch, stream: str) -> Any:

@@ -127,6 +127,12 @@ class Delivery(RuleBasedStateMachine):
         assert all(position in self.acknowledged for position in self.offered if position <= low)
 
     @invariant()
+    def account_is_exact(self) -> None:
+        outbox, counts = self.setup.outbox, self.setup.outbox.counts
+        assert outbox.waiting == len(set(self.offered) - self.acknowledged)
+        assert (counts.accepted, counts.dropped.total()) == (counts.delivered + outbox.waiting, 0)
+
+    @invariant()
     def memory_is_bounded(self) -> None:
         outbox = self.setup.outbox
         assert outbox.window <= WINDOW

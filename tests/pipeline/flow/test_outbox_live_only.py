@@ -9,6 +9,7 @@ import errno
 
 import pytest
 
+from gateway.core.accounting import DropReason
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.outbox import Entry, Replay
@@ -46,7 +47,7 @@ def test_stored_and_live_records_are_sent_and_the_rest_is_counted_as_lost(*, liv
     setup.outbox.offer(Batch(layout=LAYOUT, values=(1, 2), received_ns=0, epoch=live[0], seq=live[1]), "a")
     assert take_all(setup) == [live]
     assert unkept not in before
-    assert setup.outbox.unstored == 1
+    assert setup.outbox.counts.dropped[DropReason.UNSTORED] == 1
     assert not setup.outbox.has_backlog
 
 
@@ -58,4 +59,4 @@ def test_records_for_an_offline_uplink_are_counted_as_lost() -> None:
             Batch(layout=LAYOUT, values=(1, 2), received_ns=0, epoch=setup.bench.journal.epoch, seq=number),
             "a",
         )
-    assert (setup.outbox.unstored, setup.outbox.has_backlog) == (2, False)
+    assert (setup.outbox.counts.dropped[DropReason.UNSTORED], setup.outbox.has_backlog) == (2, False)

@@ -110,6 +110,11 @@ class Rule:
     def acknowledge(self, after, upto):
         self.acknowledged += range(after[1] + 1, upto[1] + 1)
 
+    skip = acknowledge
+
+    def is_acknowledged(self, position):
+        return False  # so that `is_delivered` notices a repeated record
+
     def submit(self, work, *, done, failed):
         asyncio.get_running_loop().call_soon(lambda: done(work()))
 

@@ -27,6 +27,26 @@ def delivery(trial: Trial) -> None:
     trial.check_received(may_repeat=False)
 
 
+def accounting(trial: Trial) -> None:
+    """Each record gets one outcome, and counts as delivered only once the receiver has it."""
+    trial.proxy.stop()
+    trial.start()
+    until(lambda: trial.account()["waiting"] >= 20, "a backlog", within_s=DELIVERY_S)
+    assert trial.account()["delivered"] == 0
+    trial.proxy.start()
+    trial.await_everything()
+    trial.proxy.hold()
+    trial.await_scans(10)
+    trial.proxy.release()
+    trial.await_everything()
+    received = sum(len(set(trial.rig.received(device))) for device in DEVICES)
+    trial.plant.is_silent = True
+    until(lambda: not trial.account()["waiting"], lambda: str(trial.account()), within_s=DELIVERY_S)
+    account = trial.account()
+    assert account["delivered"] >= received
+    assert (account["set_aside"], account["dropped"]) == (0, 0)
+
+
 def outage(trial: Trial) -> None:
     """Values wait while the receiver is unreachable, at the start or later, and the status gives a reason."""
     trial.proxy.stop()
@@ -106,9 +126,11 @@ def partial_acceptance(trial: Trial) -> None:
     trial.await_everything(["d1"])
     assert trial.rig.received("d2") == []
     assert trial.status()["quarantined_total"] > 0
+    assert trial.account()["set_aside"] > 0
     trial.rig.accept_everything()
     trial.await_everything()
     trial.await_healthy()
+    until(lambda: not trial.account()["set_aside"], lambda: str(trial.account()))
     trial.check_received(in_order=False)
 
 
@@ -163,6 +185,8 @@ def full_buffer(trial: Trial) -> None:
     missing = [set(range(1, last[device] + 1)).difference(trial.rig.received(device)) for device in DEVICES]
     assert all(counts == set(range(1, len(counts) + 1)) for counts in missing), missing
     assert 0 < sum(map(len, missing)) <= trial.status()["dropped_total"]
+    assert sum(map(len, missing)) <= trial.account()["dropped_by"]["buffer_full"]
+    assert [loss["reason"] for loss in trial.gateway.get("/v1/losses").json["losses"]] == ["buffer_full"]
     trial.check_received()
 
 
@@ -184,7 +208,7 @@ LAWS: dict[str, Callable[[Trial], None]] = {
     law.__name__: law
     for law in (
         delivery, outage, refusal, hang, lost_response, partial_acceptance, kill, restart, full_buffer,
-        blocking_buffer,
+        blocking_buffer, accounting,
     )
 }  # fmt: skip
 
@@ -204,6 +228,8 @@ def check_law(name: str, rig: Rig, folder: Path) -> None:
         trial = Trial(rig, folder, background)
         try:
             LAWS[name](trial)
+            if trial.gateway.process is not None and name != "full_buffer":
+                assert trial.account()["dropped"] == 0
             assert trial.gateway.process is None or trial.gateway.stop()[0] == 0
         finally:
             trial.gateway.kill()

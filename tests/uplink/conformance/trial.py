@@ -63,8 +63,17 @@ class Trial:
         self.gateway.start()
 
     def status(self) -> Any:
-        """Return the uplink's status."""
+        """Return the uplink's status. Every call also checks that the account balances."""
+        self.account()
         return self.gateway.uplink(UPLINK)
+
+    def account(self) -> Any:
+        """Return the account of the rule, which must balance at every moment."""
+        [account] = self.gateway.get("/v1/status").json["receivers"]
+        terms = [account[term] for term in ("delivered", "waiting", "set_aside", "dropped")]
+        assert account["accepted"] == sum(terms), account
+        assert min(terms) >= 0, account
+        return account
 
     def findings(self) -> str:
         """Return what `/healthz` reports about the uplink."""

@@ -1,0 +1,53 @@
+"""The system alarm `GATEWAY:data lost`, which is active while data losses are unacknowledged."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from gateway.core.accounting import DataLoss
+from gateway.core.alarms import AlarmPriority, Alarms, AlarmState, Fault, ReportedAlarms
+from gateway.core.errors import StorageError
+from gateway.core.tasks import Launch
+from gateway.pipeline.delivery.losses import LossRegister
+
+_log = logging.getLogger("gateway.alarms")
+
+_PART: Final = "data"
+_CODE: Final = "lost"
+
+
+class LossAlarm:
+    """Keeps the alarm and the register in step, so that one acknowledgement in either is enough."""
+
+    def __init__(self, losses: LossRegister, launch: Launch) -> None:
+        self._losses: Final = losses
+        self._launch: Final = launch
+        self._shown: tuple[DataLoss, ...] = ()  # the losses when the alarm was last seen unacknowledged
+        self._is_busy = False
+
+    def update(self, alarms: Alarms, reported: ReportedAlarms, gateway: str) -> None:
+        """Raise or clear the alarm, or pass on an acknowledgement. Call it every second."""
+        if self._is_busy:
+            return
+        state = alarms.find(f"{gateway}:{_PART} {_CODE}")
+        if state is not None and state.is_active and (state.is_acknowledged or not self._losses.has_findings):
+            self._is_busy = True
+            self._launch("acknowledge data losses", self._clear(alarms, reported, state))
+        elif self._losses.has_findings:
+            self._shown = self._losses.current()
+            fault = Fault(code=_CODE, text=self._losses.describe(), priority=AlarmPriority.HIGH)
+            reported.report(gateway, [fault], part=_PART)
+
+    async def _clear(self, alarms: Alarms, reported: ReportedAlarms, state: AlarmState) -> None:
+        """Clear the alarm. Losses that remain raise it again."""
+        try:
+            if state.is_acknowledged:
+                await self._losses.acknowledge(by=state.changed_by, why=state.comment, shown=self._shown)
+            elif self._shown and (by := self._losses.acknowledged_by):
+                await alarms.acknowledge(state.name, by=by)  # if this is rejected, the alarm stays listed
+        except StorageError as error:
+            _log.error("cannot acknowledge the data losses", extra={"reason": str(error)})
+        finally:
+            self._is_busy = False
+        reported.report(state.source, [], part=_PART)

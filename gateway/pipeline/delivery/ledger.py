@@ -1,0 +1,142 @@
+"""The accounts of all receivers: publish rules, the event queues of servers, and the history."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Container
+from functools import partial
+from typing import Final, TypeAlias
+
+import msgspec
+
+from gateway.core.accounting import Account, DropReason, ReceiverKind, RecordCounts
+from gateway.core.point import Priority
+from gateway.pipeline.delivery.losses import LossRegister
+from gateway.pipeline.flow.outbox import Outbox
+from gateway.pipeline.flow.spool import Spool
+from gateway.pipeline.journal.cursor import Cursor
+from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.losses import Loss, LossCause
+from gateway.pipeline.plan.subscriptions import SERVER_PREFIX
+
+_Key: TypeAlias = tuple[str, Priority]  # stream name and lane
+_HISTORY: Final = ReceiverKind.HISTORY, "history"
+_REASONS: Final = {
+    LossCause.OVERFLOW: DropReason.BUFFER_FULL,
+    LossCause.EXPIRED: DropReason.TOO_OLD,
+    LossCause.THINNED: DropReason.THINNED,
+    LossCause.MISSING: DropReason.DAMAGED,
+    LossCause.UNREADABLE: DropReason.DAMAGED,
+    LossCause.DISCARDED: DropReason.DISCARDED,
+    LossCause.DISK_FULL: DropReason.DISK_FULL,
+}
+
+
+class _Queue(msgspec.Struct):
+    """The records of one receiver in one lane."""
+
+    cursor: Cursor
+    outbox: Outbox | None = None  # None while nothing delivers them
+
+
+class Ledger:
+    """Keeps each receiver's counts for the whole run, while reloads replace its outboxes."""
+
+    def __init__(self, journal: Journal, spool: Spool | None, losses: LossRegister) -> None:
+        """Count the backlogs in `journal`, which is open and has no configured cursor yet."""
+        self.losses: Final = losses
+        self._journal: Final = journal
+        self._spool: Final = spool
+        self._counts: Final[dict[str, RecordCounts]] = {}  # by stream name
+        self._queues: Final[dict[_Key, _Queue]] = {}
+        self._expiring: Final[set[_Key]] = set()  # queues whose age limit the user wrote
+        self._history: Final = RecordCounts(partial(losses.add, *_HISTORY))
+        for lane, name in journal.orphans():
+            if (cursor := journal.saved_cursor(name, lane=lane)) is not None:
+                self._queue(lane, cursor)
+        journal.report_losses(self._on_loss)
+
+    def counts(self, stream: str) -> RecordCounts:
+        """Return the counts of a stream's receiver."""
+        if stream not in self._counts:
+            self._counts[stream] = RecordCounts(partial(self.losses.add, *_receiver(stream)))
+        return self._counts[stream]
+
+    def set_expiry(self, stream: str, lane: Priority, *, is_configured: bool) -> None:
+        """Set whether the user wrote a queue's age limit. Call it before the limit is applied."""
+        if is_configured:
+            self._expiring.add((stream, lane))
+        else:
+            self._expiring.discard((stream, lane))
+
+    def attach(self, lane: Priority, cursor: Cursor, outbox: Outbox) -> None:
+        """Register the outbox that delivers a cursor's records. Call `detach` before creating it."""
+        self._queue(lane, cursor).outbox = outbox
+
+    def detach(self, lane: Priority, cursor: Cursor) -> None:
+        """Close the cursor's outbox, if it has one, so that all its waiting records are in the journal."""
+        queue = self._queue(lane, cursor)
+        if queue.outbox is None:
+            return
+        if lane is Priority.SPILLED and self._spool is not None and queue.outbox.waiting:
+            self._spool.spill()
+        queue.outbox.close(cursor.waiting)
+        queue.outbox = None
+
+    def detach_others(self, in_use: Container[_Key]) -> None:
+        """Close the outboxes that a new configuration does not use."""
+        for key, queue in list(self._queues.items()):
+            if key not in in_use:
+                self.detach(key[1], queue.cursor)
+
+    def accounts(self) -> tuple[Account, ...]:
+        """Return the accounts of the configured receivers, and of removed ones that had records."""
+        waiting: Counter[str] = Counter()
+        configured: set[str] = set()
+        for (stream, lane), queue in self._queues.items():
+            if queue.outbox is not None:
+                waiting[stream] += queue.outbox.waiting
+            elif self._journal.saved_cursor(stream, lane=lane) is queue.cursor:
+                waiting[stream] += queue.cursor.waiting
+            if queue.cursor.is_configured:
+                configured.add(stream)
+        accounts = [
+            counts.account(*_receiver(stream), waiting=waiting[stream])
+            for stream, counts in self._counts.items()
+            if stream in configured or counts.accepted or waiting[stream]
+        ]
+        if (history := self._journal.history_counts()) is not None:
+            self._history.accepted, self._history.delivered = history.accepted, history.delivered
+            accounts.append(self._history.account(*_HISTORY, waiting=history.waiting))
+        return tuple(accounts)
+
+    def _queue(self, lane: Priority, cursor: Cursor) -> _Queue:
+        queue = self._queues.get((cursor.name, lane))
+        if queue is None or queue.cursor is not cursor:
+            queue = self._queues[cursor.name, lane] = _Queue(cursor)
+            self.counts(cursor.name).accepted += cursor.accepted
+        return queue
+
+    def _on_loss(self, loss: Loss) -> None:
+        reason = _REASONS[loss.cause]
+        if not loss.records:
+            return
+        if loss.cursor is None:
+            self._history.drop(reason, loss.records)
+            return
+        key = loss.cursor, loss.lane
+        if loss.cause is LossCause.EXPIRED and key in self._expiring:
+            reason = DropReason.EXPIRED
+        outbox = self._queues[key].outbox if key in self._queues else None
+        if outbox is None:
+            self.counts(loss.cursor).drop(reason, loss.records)
+        elif loss.cause is LossCause.THINNED:
+            outbox.on_thinned(loss.records)
+        elif loss.cause is not LossCause.UNREADABLE:  # the outbox counts the records that it does not find
+            outbox.on_evicted(reason, loss.records, loss.upto)
+
+
+def _receiver(stream: str) -> tuple[ReceiverKind, str]:
+    if stream.startswith(SERVER_PREFIX):
+        return ReceiverKind.SERVER, stream.removeprefix(SERVER_PREFIX).strip()
+    return ReceiverKind.RULE, stream

@@ -1,0 +1,216 @@
+"""Logs dropped records, and keeps each data loss on disk until an operator acknowledges it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeAlias
+
+import msgspec
+from msgspec.structs import replace
+
+from gateway.core.accounting import DataLoss, DataLosses, DropReason, ReceiverKind
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.errors import StorageError
+from gateway.core.formatting import rfc3339
+from gateway.core.service import Part, ServiceHealth
+from gateway.core.tasks import RunInThread
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.audit.series import Series
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_directory import LOSSES
+from gateway.pipeline.flow.outbox import Background
+
+_log = logging.getLogger("gateway.losses")
+
+NAME: Final = "losses"
+REPEAT_NS: Final = 60 * NS_PER_S  # interval at which a continuing loss is logged and saved
+_NAMED_LOSSES: Final = 3  # losses that the warning describes
+_Key: TypeAlias = tuple[ReceiverKind, str, DropReason]
+
+
+class LossRegister(Part):
+    """The unacknowledged data losses. They are a health warning, and survive restarts."""
+
+    def __init__(
+        self,
+        filesystem: FileSystem,
+        state: Path,
+        *,
+        clock: Clock,
+        writing: Background,
+        run_in_thread: RunInThread,
+    ) -> None:
+        """Read the saved losses. Blocks. `writing` saves them, and `run_in_thread` writes the audit log."""
+        self.acknowledged_by = ""  # who acknowledged last in this run
+        self._file: Final = AtomicFile(filesystem, state / LOSSES)
+        self._open_audit: Final = partial(Series, filesystem, state / "audit", "uplinks")
+        self._clock: Final = clock
+        self._writing: Final = writing
+        self._run_in_thread: Final = run_in_thread
+        self._lock: Final = asyncio.Lock()
+        self._unlogged: Final[Counter[_Key]] = Counter()
+        self._log_due_ns: Final[dict[_Key, int]] = {}
+        self._save_due_ns = 0
+        self._newest_ns = 0  # when the newest loss began
+        self._is_saving = self._is_failing = self._is_stopped = False
+        self._read_error = ""
+        self._saved: tuple[DataLoss, ...] | None = None
+        try:
+            self._saved = self._file.read_json(DataLosses, default=DataLosses()).losses
+        except StorageError as error:
+            _log.error("cannot read the unacknowledged data losses", extra={"reason": str(error)})
+            self._read_error = f"earlier losses are unknown: {error}"
+        self._losses: Final = {_key_of(loss): loss for loss in self._saved or ()}
+
+    def add(self, kind: ReceiverKind, name: str, reason: DropReason, records: int) -> None:
+        """Log dropped records, and register them as a loss unless the user configured such drops."""
+        key = kind, name, reason
+        self._unlogged[key] += records
+        self._log_if_due(key)
+        if reason.is_configured:
+            return
+        now = rfc3339(self._clock.wall_ns())
+        if (loss := self._losses.get(key)) is not None:
+            self._losses[key] = replace(loss, records=loss.records + records, last=now)
+            return
+        self._losses[key] = DataLoss(
+            kind=kind, name=name, reason=reason, records=records, first=now, last=now
+        )
+        self._save_due_ns, self._newest_ns = 0, self._clock.monotonic_ns()
+        self._save_if_due()
+
+    def current(self) -> tuple[DataLoss, ...]:
+        """Return the unacknowledged losses, oldest first."""
+        return tuple(self._losses.values())
+
+    @property
+    def has_findings(self) -> bool:
+        """Whether there is something to acknowledge."""
+        return bool(self._losses or self._read_error)
+
+    def describe(self) -> str:
+        """Return the text of the alarm, or an empty string."""
+        texts = [loss.sentence for loss in self.current()[:_NAMED_LOSSES]]
+        if len(self._losses) > _NAMED_LOSSES:
+            texts.append(f"and {len(self._losses) - _NAMED_LOSSES} more")
+        return "; ".join(filter(None, [*texts, self._read_error]))
+
+    def status(self) -> tuple[DataLoss, ...]:
+        """Return the losses for `/v1/status`."""
+        return self.current()
+
+    def health(self) -> ServiceHealth:
+        """Return a warning while there is something to acknowledge."""
+        warning = f"{self.describe()}; acknowledge this in the console or with `gateway losses acknowledge`"
+        return ServiceHealth(warnings=(warning,) if self.has_findings else (), names_itself=True)
+
+    async def acknowledge(
+        self, *, by: str, why: str = "", shown: Sequence[DataLoss] | None = None
+    ) -> tuple[DataLoss, ...]:
+        """Audit and remove the current losses, or those `shown` earlier, and return them.
+
+        Records that were dropped meanwhile remain.
+        Raises `StorageError` if the audit log cannot be written; nothing has changed then.
+        """
+        async with self._lock:
+            seen = {
+                key: loss
+                for loss in (self.current() if shown is None else shown)
+                if (key := _key_of(loss)) in self._losses and self._losses[key].first == loss.first
+            }
+            if not seen and not self._read_error:
+                return ()
+            line = {
+                "time": rfc3339(self._clock.wall_ns()),
+                "by": by,
+                "did": "acknowledge-losses",
+                "why": why,
+                "target": ", ".join(dict.fromkeys(loss.name for loss in seen.values())),
+                "losses": msgspec.to_builtins(list(seen.values())),
+                "outcome": "done",
+            }
+
+            def audit() -> None:
+                with closing(self._open_audit()) as series:
+                    series.write(line, sync=True)
+
+            await self._run_in_thread(audit)
+            for key, loss in seen.items():
+                if (latest := self._losses.pop(key)) is not loss:
+                    self._losses[key] = replace(
+                        latest, records=latest.records - loss.records, first=loss.last
+                    )
+            self.acknowledged_by, self._read_error, self._save_due_ns = by, "", 0
+            self._save_if_due()
+            _log.info("data losses acknowledged", extra={"by": by})
+            return tuple(seen.values())
+
+    def maintain(self) -> None:
+        """Write the log lines and the file if they are due. Call it every second."""
+        for key in list(self._unlogged):
+            self._log_if_due(key)
+        self._save_if_due()
+
+    def stop(self) -> None:
+        """Stop saving in the background, because the thread is about to end."""
+        self._is_stopped = True
+
+    def close(self) -> None:
+        """Log and save what is left. Call it after the thread has ended. Blocks."""
+        self._log_due_ns.clear()
+        self.maintain()
+        if self._is_saving or self._is_changed():
+            try:
+                self._write(self.current())
+            except StorageError as error:
+                self._on_save_failed(error)
+
+    def _log_if_due(self, key: _Key) -> None:
+        now_ns = self._clock.monotonic_ns()
+        if now_ns < self._log_due_ns.get(key, 0):
+            return
+        self._log_due_ns[key] = now_ns + REPEAT_NS
+        kind, name, reason = key
+        records = self._unlogged.pop(key) or "unknown"
+        _log.log(
+            logging.INFO if reason.is_configured else logging.WARNING,
+            "records dropped",
+            extra={"kind": kind.value, "receiver": name, "records": records, "reason": reason.description},
+        )
+
+    def _is_changed(self) -> bool:
+        """Return whether the file is outdated. A damaged one stays while it is the only sign of a loss."""
+        return self.current() != self._saved and (bool(self._losses) or not self._read_error)
+
+    def _save_if_due(self) -> None:
+        now_ns = self._clock.monotonic_ns()
+        if self._is_saving or self._is_stopped or now_ns < self._save_due_ns or not self._is_changed():
+            return
+        # The pause grows with the age of the loss, so that the total of a short burst is saved soon.
+        pause_ns = min(REPEAT_NS, max(NS_PER_S, now_ns - self._newest_ns))
+        self._is_saving, self._save_due_ns = True, now_ns + pause_ns
+        write = partial(self._write, self.current())
+        self._writing.submit(write, done=self._on_saved, failed=self._on_save_failed)
+
+    def _write(self, losses: tuple[DataLoss, ...]) -> tuple[DataLoss, ...]:
+        self._file.write(msgspec.json.encode(DataLosses(losses)))
+        return losses
+
+    def _on_saved(self, losses: tuple[DataLoss, ...]) -> None:
+        self._saved, self._is_saving, self._is_failing = losses, False, False
+        self._save_if_due()
+
+    def _on_save_failed(self, error: BaseException) -> None:
+        if not self._is_failing:
+            _log.warning("cannot save the unacknowledged data losses; retrying", extra={"reason": str(error)})
+        self._is_saving, self._is_failing, self._save_due_ns = False, True, 0
+
+
+def _key_of(loss: DataLoss) -> _Key:
+    return loss.kind, loss.name, loss.reason

@@ -1,0 +1,266 @@
+"""Every record of a whole gateway gets one outcome, and a loss stays visible until it is acknowledged."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+
+import pytest
+
+from gateway.core.accounting import DropReason
+from tests.simulation.gateway.machine import Machine
+from tests.simulation.gateway.peers.broker import BrokerConnection
+from tests.system.waiting import ROOT
+from tests.virtual_time import run
+
+DEVICE = """
+version: 1
+gateway: {name: g}
+http: {listen: "127.0.0.1:8080"}
+devices:
+  d:
+    link: memory
+    tags:
+      a: {type: float, write: {min: 0, max: 999}, attributes: {hall: north}}
+      b: {type: float, write: {min: 0, max: 999}, attributes: {hall: north, other: b}}
+links:
+  memory: {driver: memory}
+"""
+UPLINK = """
+uplinks: {cloud: {kind: mqtt, url: "mqtt://127.0.0.1:1883", version: "5", backoff: {max: 2s}}}
+publish: [{uplink: cloud, topic: "t/{tag}", where: {hall: north}, buffer: {}}]
+"""
+SITE = DEVICE + UPLINK
+MOVED = SITE.replace("attributes: {hall: north}", "attributes: {hall: south}")
+ALARMS = "alarms: {own: true}\n"
+TERMS = ("delivered", "waiting", "set_aside", "dropped")
+
+
+class Site(Machine):
+    """A gateway whose broker is unreachable until `connect`."""
+
+    value = 0
+    is_rejecting = False
+
+    async def begin(self, text):
+        self.configure(text)
+        await self.start()
+        await self.write(5)
+
+    async def change(self, text):
+        self.configure(text)
+        assert await self.reload() == ()
+        await self.account()
+
+    async def restart(self):
+        await asyncio.sleep(3)
+        await self.power_cut()
+        self.boot()
+        await self.start()
+
+    async def write(self, count):
+        for _ in range(count):
+            self.value += 1
+            response = await self.request("POST", f"/v1/writes?tag=d/a&value={self.value}")
+            assert response.status < 300, response
+            await asyncio.sleep(1)
+
+    async def connect(self):
+        async def serve(reader, writer):
+            broker = BrokerConnection(writer, lambda topic, _: not (self.is_rejecting and topic == "t/a"))
+            with contextlib.suppress(OSError, EOFError), contextlib.closing(writer):
+                while True:
+                    await broker.serve_packet(reader)
+
+        await asyncio.start_server(serve, "127.0.0.1", 1883)
+        await asyncio.sleep(10)
+
+    async def get(self, path):
+        return (await self.request("GET", path)).json()
+
+    async def account(self):
+        """Check that all accounts balance, and return the first."""
+        accounts = (await self.get("/v1/status"))["receivers"]
+        for account in accounts:
+            assert account["accepted"] == sum(account[term] for term in TERMS), account
+            assert min(account[term] for term in TERMS) >= 0, account
+        return accounts[0]
+
+    async def losses(self):
+        return {loss["reason"]: loss["records"] for loss in (await self.get("/v1/losses"))["losses"]}
+
+    async def has_alarm(self):
+        await asyncio.sleep(4)
+        return b"data lost" in (await self.request("GET", "/v1/alarms")).body
+
+    async def lose_backlog(self, more=""):
+        await self.begin(SITE + more)
+        await self.change(MOVED + more)
+        await self.connect()
+
+
+@pytest.fixture
+def play(tmp_path):
+    async def main(story):
+        site = Site(1, tmp_path)
+        try:
+            await story(site)
+        finally:
+            await site.stop()
+
+    return lambda story: run(main(story))
+
+
+@pytest.mark.parametrize("buffer", ["{}", "{durability: spill}"])
+def test_a_backlog_is_counted_once_across_reloads_and_restarts(play, buffer):
+    text = SITE.replace("buffer: {}", f"buffer: {buffer}") + "journal: {history: {keep: 1d}}\n"
+
+    async def story(site):
+        await site.begin(text)
+        before = await site.account()
+        assert before["waiting"] == before["accepted"] >= 5
+        await site.change(text.replace("max: 2s", "max: 3s"))
+        assert await site.account() == before
+        await site.change(re.sub(r"(?m)^(uplinks|publish).*", "", text))
+        assert await site.account() == before
+        await site.change(text)
+        await site.restart()
+        assert (await site.account())["waiting"] >= before["waiting"]
+        await site.connect()
+        for account in (await site.get("/v1/status"))["receivers"]:
+            assert account["delivered"] == account["accepted"] >= 5
+        assert account["kind"] == "history"
+
+    play(story)
+
+
+def test_a_loss_is_logged_once_and_warns_until_it_is_acknowledged(play):
+    async def story(site):
+        await site.lose_backlog()
+        losses = await site.losses()
+        assert losses == (await site.account())["dropped_by"]
+        assert losses["not_configured"] >= 5
+        assert sum(record.msg == "records dropped" for record in site.logs) == 1
+        assert b'reason="not_configured"' in (await site.request("GET", "/metrics")).body
+        await site.restart()
+        assert await site.losses() == losses
+        health = await site.get("/healthz")
+        assert health["ok"]
+        assert "gateway losses acknowledge" in health["warnings"][0]
+        assert (await site.request("POST", "/v1/losses/acknowledge?unknown=1")).status == 400
+        assert (await site.request("POST", "/v1/losses/acknowledge?why=seen")).json()["losses"]
+        await site.restart()
+        assert not await site.losses()
+        assert not (await site.get("/healthz")).get("warnings")
+
+    play(story)
+
+
+def test_a_full_disk_delays_saving_a_loss_and_prevents_an_unaudited_acknowledgement(play):
+    async def story(site):
+        await site.begin(SITE)
+        await site.change(MOVED)
+        await asyncio.sleep(2)
+        site.disk.fill()
+        await site.connect()
+        losses = await site.losses()
+        assert (await site.request("POST", "/v1/losses/acknowledge")).status == 503
+        site.disk.free()
+        await site.restart()
+        assert await site.losses() == losses != {}
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    "request_line", ["POST /v1/losses/acknowledge", "PUT /v1/alarms?name=g:data%20lost&do=acknowledge"]
+)
+def test_one_acknowledgement_ends_the_alarm_and_the_warning(play, request_line):
+    async def story(site):
+        await site.lose_backlog(ALARMS)
+        await site.restart()
+        await asyncio.sleep(70)
+        assert await site.has_alarm()
+        response = await site.request(*request_line.split())
+        assert response.status == 200, response
+        assert not await site.has_alarm()
+        assert not await site.losses()
+
+    play(story)
+
+
+def test_a_configured_expiry_is_counted_without_an_alarm(play):
+    async def story(site):
+        await site.begin(SITE.replace("buffer: {}", "buffer: {keep: 10s}"))
+        await asyncio.sleep(150)
+        account = await site.account()
+        assert account["dropped_by"] == {"expired": account["accepted"]}
+        assert not await site.losses()
+
+    play(story)
+
+
+@pytest.mark.parametrize(("action", "outcome"), [("resend", "delivered"), ("discard", "dropped")])
+def test_rejected_records_stay_set_aside_until_they_have_an_outcome(play, action, outcome):
+    async def story(site):
+        site.is_rejecting = True
+        await site.begin(SITE)
+        await site.connect()
+        assert (await site.account())["set_aside"] >= 5
+        await site.restart()
+        await asyncio.sleep(5)
+        before = await site.account()
+        assert before["set_aside"] >= 5
+        site.is_rejecting = action == "discard"
+        assert (await site.request("PUT", f"/v1/uplinks/refused?do={action}&uplink=cloud")).status == 200
+        await asyncio.sleep(10)
+        after = await site.account()
+        assert (after["set_aside"], after[outcome]) == (0, before[outcome] + before["set_aside"])
+        assert await site.losses() == after["dropped_by"]
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    ("link", "point"),
+    [
+        ("driver: iec104, role: server", "1001, common_address: 1, type: float"),
+        ("driver: dnp3, role: outstation, local: 10, masters: {main: 1}", "ai:0"),
+    ],
+)
+def test_events_that_a_server_no_longer_exposes_are_dropped(play, link, point):
+    address, _, keys = point.partition(",")
+    text = f"""{DEVICE}  s: {{{link}, listen: "127.0.0.1:2404"}}
+bridge: [{{from: d/a, to: {{point: "s/{address}", {keys}}}}}]
+"""
+
+    async def story(site):
+        await site.begin(text)
+        await site.change(text.replace("from: d/a", "from: d/b"))
+        _, writer = await asyncio.open_connection("127.0.0.1", 2404)
+        writer.write(bytes.fromhex("680407000000") if "iec104" in link else b"")  # STARTDT
+        await asyncio.sleep(5)
+        writer.close()
+        assert (await site.account())["kind"] == "server"
+        assert (await site.losses())["not_configured"] >= 5
+
+    play(story)
+
+
+def test_the_manual_lists_every_drop_reason():
+    manual = (ROOT / "docs/accounting.md").read_text()
+    for reason in DropReason:
+        assert (
+            f"| `{reason.value}` | {reason.description} | {'no' if reason.is_configured else 'yes'} |"
+            in manual
+        )
+
+
+def test_no_shipped_code_finishes_an_entry_without_an_outcome():
+    call = re.compile(r"(?<!message)\.acknowledge\(\)|outbox\.acknowledge\(")
+    texts = {
+        path: path.read_text() for name in ("gateway", "drivers") for path in (ROOT / name).rglob("*.py")
+    }
+    users = [path.name for path, text in texts.items() if ".acknowledge(" in text and call.search(text)]
+    assert sorted(users) == ["outbox.py", "spool.py"]  # `Entry` itself, and the spool's own records
