@@ -95,7 +95,7 @@ class ConnectionHistory:
         return 0 < last == before and self._counters.requests - self._first_request >= last
 
     def made_progress(self, *, in_flight: int) -> bool:
-        """Return whether the connection that has just closed completed a request, or was closed on purpose."""
+        """Return whether the last connection completed a request, or was closed on purpose."""
         return self.is_closed_locally or self._counters.requests - self._first_request > in_flight
 
     def record_close(self, *, in_flight: int, is_busy: bool) -> Reopen | None:

@@ -331,9 +331,7 @@ class TimeWindows:
         while self._groups and (next_group := min(self._groups, key=_next)).next_ns <= wall_ns:
             if next_group.end_ns <= wall_ns:
                 self._record_finished(next_group)
-            is_ahead = (
-                next_group.start_ns > wall_ns
-            )  # its start is from another clock, and needs no correction
+            is_ahead = next_group.start_ns > wall_ns  # dated by another clock: it must not be corrected
             batch_or_none = next_group.due(wall_ns, monotonic_ns)
             next_group.pack()
             if batch_or_none is not None:

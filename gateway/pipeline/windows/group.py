@@ -76,9 +76,7 @@ class SpanGroup:
         self.has_early_result = False  # `over`: there is something to publish before the next step
         self._is_true: bool | None = None  # current value of the `while` condition; None if unknown
         self._from_history: Collection[int] = ()  # columns whose next span continues from the history
-        self.unsure_since_ns: int | None = (
-            None  # monotonic start of a run whose clock is not yet synchronised
-        )
+        self.unsure_since_ns: int | None = None  # monotonic start of the run, until it is synchronised
         self._has_earlier_values = False  # the span contains values of an earlier run
         self._covered_ns = 0  # the latest time that the span reached before a clock step or a restart
         self._left: _LeftSpan | None = None
@@ -194,7 +192,7 @@ class SpanGroup:
         self.next_ns = self._next_ns(wall_ns)
 
     def _was_read_in_span_of(self, wall_ns: int, monotonic_ns: int) -> bool:
-        """Return whether a late synchronisation shows that this run's values belong to the new time's span."""
+        """Return whether a late synchronisation shows that this run's values belong to the new span."""
         every = self.plan.every
         if self.unsure_since_ns is None or every is None or not is_long(every):
             return False

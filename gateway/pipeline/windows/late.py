@@ -281,7 +281,7 @@ class LateGroup:
     def _continue(
         self, bounds_ns: tuple[int, int], states: Mapping[int, State], *, until_ns: int, wall_ns: int
     ) -> None:
-        """Continue a span from `wall_ns`, with the states that it had reached at `until_ns` by another clock."""
+        """Continue a span from `wall_ns`, with the states that it had at `until_ns` by another clock."""
         span = self._span(wall_ns, max(bounds_ns[1], wall_ns + 1), is_partial=True)
         span.start_ns, self._covered_ns = bounds_ns[0], max(self._covered_ns, until_ns)
         span.partial_columns.update(range(len(self.plan.tags)))
