@@ -141,3 +141,14 @@ def test_eager_coroutine_can_fail_finish_or_be_cancelled() -> None:
         assert events == ["ended", "cancelled"]
 
     run(main)
+
+
+def test_a_job_that_a_callback_submits_during_a_stop_is_discarded() -> None:
+    async def main(worker: Worker) -> list[object]:
+        calls: list[object] = []
+        worker.close()
+        worker.submit(lambda: calls.append("work"), done=calls.append, failed=calls.append)
+        await asyncio.sleep(0)
+        return calls
+
+    assert run(main) == []
