@@ -7,7 +7,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.aio.memory import available_bytes
+from gateway.aio.environment import current_environment
 from gateway.config.permissions import describe_os_error
 from gateway.config.site import Site
 from gateway.core.batch import Batch
@@ -20,7 +20,7 @@ from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
 from gateway.core.service import HEALTHY, Part, ServiceHealth
 from gateway.disk.block import Compression
-from gateway.disk.filesystem import File, RealFileSystem
+from gateway.disk.filesystem import File
 from gateway.disk.record import Position
 from gateway.disk.state_directory import LOCK
 from gateway.disk.writer import State
@@ -32,7 +32,7 @@ from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.lane import StreamBatch
 from gateway.pipeline.journal.levels import levels as journal_levels
 from gateway.pipeline.journal.settings import JournalSettings
-from gateway.pipeline.plan.subscriptions import LANES, buffers_of, is_spilling, segment_bytes
+from gateway.pipeline.plan.subscriptions import LANES, buffers_of, is_spilling, lane_bytes, segment_bytes
 from gateway.pipeline.status.history import history_status
 from gateway.pipeline.views.source import JournalStatus
 
@@ -71,7 +71,8 @@ class Store(Part):
         live_only: Callable[[], None],
     ) -> None:
         """`fail(error)` stops the gateway. `live_only()` is called when values are no longer stored."""
-        self.filesystem: Final = RealFileSystem()
+        self._environment: Final = current_environment()
+        self.filesystem: Final = self._environment.filesystem
         self._state = state
         self._lock: File | None = None
         self.directory: Final = Path(site.journal.directory or state) / "journal"
@@ -265,7 +266,7 @@ class Store(Part):
 
     def _spill_if_needed(self, spool: Spool) -> None:
         spool.spill_late()
-        available = available_bytes()
+        available = self._environment.available_memory_bytes()
         is_short = available is not None and available < LOW_MEMORY_BYTES
         if is_short:
             spool.spill()
@@ -394,5 +395,6 @@ def _settings(site: Site) -> JournalSettings:
         group_bytes=journal.commit_bytes,
         segment_bytes=min([default_settings.segment_bytes, *segment_limits]),
         cursor_save_ms=CURSOR_SAVE_MS,
+        lane_bytes={lane: lane_bytes(site, lane) for lane in (*LANES, Priority.SPILLED)},
         compression=Compression(journal.compression),
     )

@@ -50,7 +50,7 @@ class Acknowledged:
         self.add(self.low, position)
 
     def __contains__(self, position: Position) -> bool:
-        return position <= self.low or covers(self._ranges, position)
+        return position <= self.low or (bool(self._ranges) and covers(self._ranges, position))
 
     def _absorb(self) -> None:
         ranges, count = self._ranges, 0

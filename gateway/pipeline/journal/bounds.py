@@ -1,24 +1,23 @@
-"""Computes the size and age of a cursor's backlog, and the part that exceeds its limits."""
+"""Applies the size and age limits to the backlogs of a lane."""
 
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections.abc import Collection
 from operator import itemgetter
 from typing import Final
 
-import msgspec
-
 from gateway.disk.record import Position
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
-from gateway.pipeline.journal.marks import Mark, Marks
+from gateway.pipeline.journal.losses import LossCause
 from gateway.pipeline.journal.thinning_choice import THIN_START_FRACTION
 
-NEVER: Final = 1 << 63  # an offset no lane reaches
+AGE_STEPS: Final = 256  # a backlog expires in about this many slices
 ARRIVALS_MAX: Final = 256
 
 
 class Arrivals:
-    """When the lane reached some positions. More exact than marks, which are up to a minute apart."""
+    """When the lane reached some positions. More exact than slices, which cover a minute or more."""
 
     def __init__(self) -> None:
         self._samples: list[tuple[Position, int]] = []  # the end of the lane, and the running time
@@ -38,54 +37,61 @@ class Arrivals:
         return self._samples[index][1] if index < len(self._samples) else None
 
 
-class Extent(msgspec.Struct, frozen=True):
-    """The current state of a lane: its marks, its size in bytes and its last position."""
+def oldest_age_ns(cursor: Cursor, arrivals: Arrivals, elapsed_ns: int) -> int:
+    """Return the age of the cursor's oldest waiting record in running time, never overestimated."""
+    if not cursor.waiting:
+        return 0
+    first = cursor.backlog.slices[0]
+    times_ns = (elapsed_ns, first.closed_ns, arrivals.after(max(cursor.low, first.after)))
+    return elapsed_ns - min(time_ns for time_ns in times_ns if time_ns is not None)
 
-    marks: Marks
-    offset: int
-    end: Position
-    elapsed_ns: int
-    arrivals: Arrivals
 
-    def lag_bytes(self, cursor: Cursor) -> int:
-        """Return the bytes from the cursor's low mark to the end, overestimated by at
-        most one mark interval.
-        """
-        return 0 if cursor.low >= self.end else self.offset - self.marks.before(cursor.low).offset
+def close_slices(cursors: Collection[Cursor], elapsed_ns: int, *, bytes_min: int) -> None:
+    """Close each newest slice that has `bytes_min`, or is old enough to expire separately."""
+    for cursor in cursors:
+        if cursor.backlog.slices and (last := cursor.backlog.slices[-1]).closed_ns is None:
+            is_old = elapsed_ns - last.opened_ns >= cursor.keep_ns // AGE_STEPS
+            if is_old or last.size_bytes >= bytes_min:
+                last.closed_ns = elapsed_ns
 
-    def oldest_age_ns(self, cursor: Cursor) -> int:
-        """Return the age of the cursor's oldest undelivered record in running time, never overestimated."""
-        if cursor.low >= self.end:
-            return 0
-        mark = self.marks.after(cursor.low)
-        times_ns = (
-            self.elapsed_ns,
-            None if mark is None else mark.elapsed_ns,
-            self.arrivals.after(cursor.low),
-        )
-        return self.elapsed_ns - min(time_ns for time_ns in times_ns if time_ns is not None)
 
-    def is_over_limit(self, cursor: Cursor, *, was_over: bool) -> bool:
-        """Return whether the backlog exceeds its size or age limit.
+def share_lane(cursors: Collection[Cursor], lane_bytes: int) -> None:
+    """Set each `limit_bytes` so that the backlogs fit into the lane together. The largest give way first."""
+    sizes = sorted([cursor.lag_bytes for cursor in cursors if cursor.waiting])
+    left = max(0, lane_bytes)
+    spare = left - sum(sizes)
+    level = left
+    for index, size in enumerate(sizes):
+        level = left // (len(sizes) - index)
+        if size > level:
+            break
+        left -= size
+    for cursor in cursors:
+        cursor.limit_bytes = min(cursor.max_bytes, max(level, cursor.lag_bytes + spare))
 
-        Once over, the size must fall 10% below the limit, so that polling does not stop and start with every
-        batch.
-        """
-        bytes_max = cursor.max_bytes * 9 // 10 if was_over else cursor.max_bytes
-        return self.lag_bytes(cursor) > bytes_max or self.oldest_age_ns(cursor) > cursor.keep_ns
 
-    def excess(self, cursor: Cursor) -> Mark | None:
-        """Return the last mark that is certainly beyond the size or age limit, or None if there is none."""
-        old = self.marks.until_elapsed(self.elapsed_ns - cursor.keep_ns)
-        oversize = self.marks.until_offset(self.offset - cursor.max_bytes)
-        target = max(filter(None, (old, oversize)), key=lambda mark: mark.position, default=None)
-        return target if target is not None and target.position > cursor.low else None
+def is_over_limit(cursor: Cursor, age_ns: int, *, was_over: bool) -> bool:
+    """Return whether the backlog exceeds its size or age limit.
 
-    def next_check_offset(self, cursor: Cursor, *, is_thinning_ready: bool) -> int:
-        """Return the lane offset at which the cursor's size limit must next be checked."""
-        if cursor.full is OverflowPolicy.BLOCK:
-            return self.marks.before(cursor.low).offset + cursor.max_bytes + 1
-        if cursor.full is OverflowPolicy.THIN and is_thinning_ready:
-            return self.marks.before(cursor.low).offset + int(cursor.max_bytes * THIN_START_FRACTION) + 1
-        next_mark = self.marks.after(cursor.low)
-        return (self.offset if next_mark is None else next_mark.offset) + cursor.max_bytes
+    Once over, the size must fall 10% below the limit, so that polling does not stop and start with every
+    batch.
+    """
+    cursor.check_bytes = cursor.limit_bytes
+    bytes_max = cursor.limit_bytes * 9 // 10 if was_over else cursor.limit_bytes
+    return cursor.lag_bytes > bytes_max or age_ns > cursor.keep_ns
+
+
+def drop_excess(cursor: Cursor, elapsed_ns: int, *, is_thinning_ready: bool) -> None:
+    """Drop the slices that are entirely beyond the size or age limit, and set the size of the next check."""
+    backlog = cursor.backlog
+    while backlog.slices and (first := backlog.slices[0]).closed_ns is not None:
+        if first.closed_ns <= elapsed_ns - cursor.keep_ns:
+            cursor.drop(first.upto, LossCause.EXPIRED)
+        elif backlog.size_bytes - first.size_bytes >= cursor.limit_bytes:
+            cursor.drop(first.upto, LossCause.OVERFLOW)
+        else:
+            break
+    if cursor.full is OverflowPolicy.THIN and is_thinning_ready:
+        cursor.check_bytes = cursor.limit_bytes * THIN_START_FRACTION
+    else:
+        cursor.check_bytes = cursor.limit_bytes + (backlog.slices[0].size_bytes if backlog.slices else 0)

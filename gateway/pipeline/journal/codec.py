@@ -95,6 +95,9 @@ class SegmentMetadata(msgspec.Struct, array_like=True, frozen=True):
     places: SegmentIndex | None = None  # None in segments sealed by older versions
     thinned: dict[str, int] = {}  # thinning factor by stream: one in this many values was kept
     columnar: Columnar | None = None  # None in a row segment
+    sizes: dict[str, int] = {}  # bytes by stream: before compression, or on disk if they are `carried`
+    carried: dict[str, int] = {}  # undelivered records that a columnar segment also has as rows, by stream
+    is_trimmed: bool = False  # it has only undelivered records; the history starts after it
 
 
 class StoredBatch(msgspec.Struct, array_like=True, gc=False):

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
 from gateway.disk.record import Position
 from gateway.pipeline.journal.acknowledged import Acknowledged, Range
+from gateway.pipeline.journal.backlog import Backlog
 from gateway.pipeline.journal.codec import SavedCursor
-
-NO_MARK: Final[Position] = (1 << 32, 0)  # sorts after every position
+from gateway.pipeline.journal.losses import LossCause
 
 
 class OverflowPolicy(enum.Enum):
@@ -25,7 +25,7 @@ class Cursor:
     """The delivery position of one (uplink, buffer policy) in one lane.
 
     Use it only on the owner's thread, except for `low`. `keep_ns` limits the backlog's age in journal running
-    time, and `max_bytes` the bytes between the low mark and the end of the lane.
+    time, and `max_bytes` the size of its own records on disk.
     """
 
     def __init__(
@@ -40,12 +40,9 @@ class Cursor:
         full: OverflowPolicy,
         ranges_max: int,
         changed: Callable[[], None],
-        marks_at: Callable[[Position], tuple[Position, Position]] = lambda _: ((0, 0), NO_MARK),
+        on_loss: Callable[[str, LossCause, int, Position], None],
     ) -> None:
-        """Initialise the cursor.
-
-        `marks_at(position)` returns the last lane mark at or before a position, and the next.
-        """
+        """`on_loss(name, cause, records, upto)` is called after waiting records were lost."""
         self.name = name
         self.streams = streams
         self.keep_ns = keep_ns
@@ -57,10 +54,21 @@ class Cursor:
         self.thinned = 0  # values removed by thinning, over all runs
         self._acknowledged = Acknowledged(low, ranges, ranges_max=ranges_max)
         self._changed = changed
-        self._marks_at = marks_at
-        self._mark: Position = (0, 0)  # the last lane mark at or before the low mark, when that last moved
-        self._next_mark: Position = (0, 0)
-        self._passed = 0  # records acknowledged one by one between that mark and the low mark
+        self._on_loss = on_loss
+        self.backlog: Final = Backlog()
+        self.accepted = 0  # records that were waiting or missing at startup, or were appended since
+        self.limit_bytes = max_bytes  # less than `max_bytes` if other backlogs leave less of the lane
+        self.check_bytes = 0.0  # size of the backlog above which its limits must be checked
+
+    @property
+    def waiting(self) -> int:
+        """The number of records in the journal that are neither acknowledged nor lost."""
+        return self.backlog.records
+
+    @property
+    def lag_bytes(self) -> int:
+        """The size of the waiting records on disk."""
+        return round(self.backlog.size_bytes)
 
     @property
     def low(self) -> Position:
@@ -77,27 +85,25 @@ class Cursor:
         """Number of acknowledged ranges discarded at the limit. Their records are delivered again."""
         return self._acknowledged.discarded_ranges
 
-    def acknowledge(self, after: Position, upto: Position) -> None:
-        """Acknowledge all records of this cursor's streams in (after, upto].
+    def acknowledge(self, after: Position, upto: Position) -> bool:
+        """Acknowledge the record at `upto`, and return whether it was waiting.
 
         `after` is the position of the cursor's previous record: (epoch, 0) for the first record of a run, and
-        `record.after` for a record from a `Reader`.
+        `record.after` for a record from a `Reader`. Records between the two are skipped.
         """
-        acknowledged = self._acknowledged
-        before = acknowledged.low
+        acknowledged, backlog = self._acknowledged, self.backlog
+        was_waiting = upto not in acknowledged and backlog.remove(upto)
         acknowledged.add(after, upto)
-        low = acknowledged.low
-        if low != before:
-            if low < self._next_mark:
-                self._passed += 1
-            else:
-                self._mark, self._next_mark = self._marks_at(low)
-                self._passed = 1 if low > self._mark else 0
+        if lost := backlog.remove_upto(acknowledged.low):
+            self._on_loss(self.name, LossCause.UNREADABLE, lost, acknowledged.low)
         self._changed()
+        return was_waiting
 
-    def mark_added(self, position: Position) -> None:
-        """Record that a mark was appended to the lane."""
-        self._next_mark = min(self._next_mark, position)
+    def skip(self, after: Position, upto: Position) -> None:
+        """Pass a range in which a reader found no record. Records that were waiting in it are lost."""
+        self._acknowledged.add(after, upto)
+        self.skip_to(self.low)
+        self._changed()
 
     def is_acknowledged(self, position: Position) -> bool:
         """Return whether the record at `position` has been acknowledged and need not be sent."""
@@ -106,31 +112,25 @@ class Cursor:
     def skip_to(self, position: Position) -> None:
         """Advance the low mark to `position`, because no record before it belongs to this cursor."""
         self._acknowledged.advance_to(position)
+        if lost := self.backlog.remove_upto(self.low):
+            self._on_loss(self.name, LossCause.UNREADABLE, lost, self.low)
 
-    def drop(
-        self, position: Position, before: Mapping[str, int], after: Mapping[str, int], *, mark: Position
-    ) -> int:
-        """Drop all records up to `position`, and return their number.
-
-        `before` holds the stream counts at `mark`, which is at or before the low mark; `after` holds those at
-        `position`. The result also counts records that were acknowledged out of order or before this run.
-        """
-        lost = self.count_between(before, after, mark=mark)
-        self._mark, self._next_mark, self._passed = position, (0, 0), 0
-        self.dropped += lost
-        self.dropped_upto = position
-        self._acknowledged.advance_to(position)
-        return lost
-
-    def count_between(self, before: Mapping[str, int], after: Mapping[str, int], *, mark: Position) -> int:
-        """Return the number of records above the low mark, counted as in `drop`."""
-        count = sum(after.get(stream, 0) - before.get(stream, 0) for stream in self.streams)
-        return max(0, count - self._passed) if mark == self._mark else count
+    def drop(self, position: Position, cause: LossCause) -> None:
+        """Drop the waiting records up to `position`, which is the end of a slice."""
+        lost = self.backlog.remove_upto(position)
+        self.skip_to(position)
+        self._count_dropped(cause, lost, position)
 
     def record_missing(self, count: int, upto: Position) -> None:
         """Count undelivered records that are missing from the disk as dropped."""
-        self.dropped += count
-        self.dropped_upto = max(self.dropped_upto, upto)
+        self.accepted += count
+        self._count_dropped(LossCause.MISSING, count, upto)
+
+    def _count_dropped(self, cause: LossCause, count: int, upto: Position) -> None:
+        if count:
+            self.dropped += count
+            self.dropped_upto = max(self.dropped_upto, upto)
+            self._on_loss(self.name, cause, count, upto)
 
     def saved_state(self) -> SavedCursor:
         """Return the cursor's state for saving."""

@@ -36,6 +36,7 @@ from gateway.pipeline.journal.expired_values import (
     with_values,
     without_expired_range,
 )
+from gateway.pipeline.journal.history import is_trimmed
 from gateway.pipeline.journal.lane_index import DECODED_MAX
 from gateway.pipeline.journal.lane_scan import HistoryLane, LaneScan, SegmentGoneError
 from gateway.pipeline.journal.parts import (
@@ -327,7 +328,9 @@ class Historian:
                     except FileNotFoundError:
                         raise SegmentGoneError(segment.name) from None
                     yield
-                if segment_index is not None:
+                if segment_index is not None and not segment_index.runs and is_trimmed(segment):
+                    lane_segments.clear()  # an older value would stay in effect across the removed ones
+                elif segment_index is not None:
                     lane_segments.append((segment, self._corrected_index(lane, segment, segment_index)))
             segments_by_lane[lane.name] = lane_segments
             yield

@@ -86,3 +86,9 @@ def is_columnar(segment: Segment) -> bool:
     """Return whether a segment has been compacted, so that only history queries can read it."""
     metadata = segment_metadata(segment)
     return metadata is not None and metadata.columnar is not None
+
+
+def is_trimmed(segment: Segment) -> bool:
+    """Return whether a segment has only a backlog. Neither it nor older segments belong to the history."""
+    metadata = segment_metadata(segment)
+    return metadata is not None and metadata.is_trimmed

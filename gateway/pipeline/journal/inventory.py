@@ -26,7 +26,7 @@ class SegmentContent(msgspec.Struct, array_like=True, frozen=True):
 
 
 class CursorBacklog(msgspec.Struct, array_like=True, frozen=True):
-    """A saved cursor, and an upper bound for the number of its undelivered records."""
+    """A saved cursor, and the number of its undelivered records."""
 
     cursor: SavedCursor
     records: int

@@ -22,7 +22,6 @@ from gateway.disk.number import NumberFile
 from gateway.disk.record import Damage, Position
 from gateway.disk.segment import Segment
 from gateway.disk.writer import Group, Notify, State
-from gateway.pipeline.journal.acknowledged import Range
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.codec import RECONSTRUCTED_MAX, Layouts
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
@@ -33,6 +32,7 @@ from gateway.pipeline.journal.jobs import Jobs, WriteMode
 from gateway.pipeline.journal.lane import Lane, StreamBatch
 from gateway.pipeline.journal.lane_recovery import LaneRecovery
 from gateway.pipeline.journal.lane_scan import HistoryLane
+from gateway.pipeline.journal.losses import HistoryCounts, Loss
 from gateway.pipeline.journal.reader import Reader
 from gateway.pipeline.journal.retention import ReferencedFiles, Retention, RetentionStats
 from gateway.pipeline.journal.settings import JournalSettings
@@ -104,6 +104,8 @@ class Journal:
         self._boot_id = current_environment().boot_id() if boot_id is None else boot_id
         self._boots = Boots()
         self._jobs = Jobs(writing, notify)
+        self._early_losses: list[Loss] = []  # until `report_losses` is called
+        self._on_loss: Callable[[Loss], None] | None = None
         self._lanes = {
             priority: Lane(
                 priority,
@@ -118,12 +120,14 @@ class Journal:
                 boots=self._boots,
                 jobs=self._jobs,
                 report=partial(self._report, priority.name),
+                on_loss=self._report_loss,
             )
             for priority in sorted(set(lanes))
         }
         self._each_lane = tuple(self._lanes.values())
         for lane in self._each_lane:
             lane.log.writer.on_failure = on_failure
+            lane.trimming.is_enabled = beside is None  # referenced files are released segment by segment
         self.retention: Retention | None = None
         self.compactor: Compactor | None = None
         self._referenced_files = beside
@@ -270,10 +274,9 @@ class Journal:
         only the last moments. Use it for receivers that cannot detect duplicates.
 
         Request all cursors after `open` and before the first `append`. Records within the limits are never
-        dropped. Records more than `max_bytes` from the end are dropped in steps of 1/16 segment (one segment
-        if an earlier run wrote them), and those older than `keep_ns` of running time in steps of `mark_ms`. A
-        file is deleted once every cursor has passed it, so up to one segment more than `max_bytes` stays on
-        disk.
+        dropped. `max_bytes` counts the cursor's own records. The oldest are dropped in steps of about 1/16
+        segment (one segment if an earlier run wrote them), and those older than `keep_ns` of running time in
+        steps of `mark_ms` or 1/256 of it.
         """
         return self._lanes[lane].cursor(
             name, streams=streams, keep_ns=keep_ns, max_bytes=max_bytes, full=full, is_precise=is_precise
@@ -325,20 +328,39 @@ class Journal:
             boots=self._boots,
         )
 
-    def count(
-        self, lane: Priority, cursor: Cursor, after: Position, upto: Position
-    ) -> tuple[int, list[Range]]:
-        """Count a cursor's records in (after, upto] as far as the index can. Return the rest as ranges."""
-        marks = self._lanes[lane].marks()
-        first, last = marks.after(after), marks.before(upto)
-        if first is None or not first.position <= last.position <= upto:
-            return 0, [(after, upto)]
-        records = sum(last.counts.get(name, 0) - first.counts.get(name, 0) for name in cursor.streams)
-        return records, [(after, first.position), *([(last.position, upto)] if last.position < upto else [])]
-
     def age_max_ns(self, lane: Priority, cursor: Cursor) -> int:
         """Return an upper bound for the running time since a cursor's oldest record."""
-        return self._lanes[lane].elapsed_ns() - self._lanes[lane].marks().before(cursor.low).elapsed_ns
+        slices = cursor.backlog.slices
+        return self._lanes[lane].elapsed_ns() - slices[0].opened_ns if slices else 0
+
+    def report_losses(self, callback: Callable[[Loss], None]) -> None:
+        """Pass every loss to `callback`, starting with those since `open`."""
+        self._on_loss = callback
+        early, self._early_losses = self._early_losses, []
+        for loss in early:
+            callback(loss)
+
+    def _report_loss(self, loss: Loss) -> None:
+        if self._on_loss is not None:
+            self._on_loss(loss)
+            return
+        for index, early in enumerate(self._early_losses):
+            if (early.cursor, early.lane, early.cause) == (loss.cursor, loss.lane, loss.cause):
+                self._early_losses[index] = msgspec.structs.replace(
+                    loss, records=early.records + loss.records, values=early.values + loss.values
+                )
+                return
+        self._early_losses.append(loss)
+
+    def history_counts(self) -> HistoryCounts | None:
+        """Return the record counts of the history, or None if none is kept."""
+        if self.retention is None:
+            return None
+        counts = [lane.records for lane in self._each_lane]
+        stored = sum(segment.records for lane in self._each_lane for segment in lane.log.segments())
+        waiting = sum(records.uncommitted for records in counts)
+        delivered = stored - waiting + sum(records.retired for records in counts)
+        return HistoryCounts(sum(records.accepted for records in counts), delivered, waiting)
 
     def historian(self) -> Historian:
         """Return a `Historian` that runs history queries on one worker thread."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TypeAlias
@@ -20,9 +20,10 @@ from gateway.disk.log import Log
 from gateway.disk.record import OVERHEAD_BYTES, Damage, Entry, Position, Record
 from gateway.disk.segment import Segment
 from gateway.disk.writer import Group, Notify, PackingGain, State
-from gateway.pipeline.journal import codec
+from gateway.pipeline.journal import bounds, codec
+from gateway.pipeline.journal.backlog import compression_ratio
+from gateway.pipeline.journal.backlog_recovery import BacklogRecovery
 from gateway.pipeline.journal.boots import Boots
-from gateway.pipeline.journal.bounds import NEVER, Arrivals, Extent
 from gateway.pipeline.journal.codec import (
     BootsRecord,
     CursorsRecord,
@@ -32,7 +33,7 @@ from gateway.pipeline.journal.codec import (
     SavedCursor,
     SegmentMetadata,
 )
-from gateway.pipeline.journal.cursor import NO_MARK, Cursor, OverflowPolicy
+from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.definitions import Definitions
 from gateway.pipeline.journal.history import RecoveredState, is_columnar, segment_metadata
 from gateway.pipeline.journal.inventory import CursorBacklog, MissingRange
@@ -41,7 +42,9 @@ from gateway.pipeline.journal.lane_index import LaneIndex
 from gateway.pipeline.journal.lane_inventory import LaneInventory
 from gateway.pipeline.journal.lane_recovery import LaneRecovery
 from gateway.pipeline.journal.lane_thinning import LaneThinning
-from gateway.pipeline.journal.marks import Mark, Marks
+from gateway.pipeline.journal.lane_trimming import LaneTrimming
+from gateway.pipeline.journal.losses import Loss, LossCause
+from gateway.pipeline.journal.record_counts import RecordCounts
 from gateway.pipeline.journal.segment_totals import DeliveredSegments, SegmentTotals
 from gateway.pipeline.journal.settings import JournalSettings
 
@@ -71,6 +74,7 @@ class Lane:
         boots: Boots,
         jobs: Jobs,
         report: Callable[[Damage], None],
+        on_loss: Callable[[Loss], None],
     ) -> None:
         """Initialise the lane.
 
@@ -98,6 +102,12 @@ class Lane:
         self.thinning = LaneThinning(
             self, filesystem=filesystem, settings=settings, clock=clock, jobs=jobs, report=report
         )
+        self.trimming = LaneTrimming(
+            self, filesystem=filesystem, settings=settings, clock=clock, jobs=jobs, report=report
+        )
+        self.records = RecordCounts()
+        self._on_loss = on_loss
+        self._stored = BacklogRecovery(filesystem)
         self._clock = clock
         self._boot_id = boot_id
         self._boots = boots
@@ -108,16 +118,16 @@ class Lane:
         # start position of new cursors; None means the end of the lane
         self._new_from: Position | None = None
         self._definitions = Definitions(self.log, self.segment_indexes, layouts, config_version)
-        self._last_of: dict[str, Position] = {}  # stream → its last position in this run
-        self._counts: Counter[str] = (
-            Counter()
-        )  # record counts by stream, from the oldest segment present at startup
-        self._counts_at_segment: Counter[str] = Counter()
-        self._base = 0  # lane offset of the active segment's first byte
-        self._marks = Marks(Mark((0, 0), 0, 0, {}))
-        self._arrivals = Arrivals()
-        self._mark_due = 0  # lane offset at which the next mark is due
-        self._limit_offset = NEVER  # lane offset at which some cursor reaches its limit
+        self._cursors_of: dict[str, list[Cursor]] = {}  # by stream; filled on demand
+        self._counts: Counter[str] = Counter()  # records of the active segment, by stream
+        self._sizes: Counter[str] = Counter()  # their bytes before compression
+        self._ratio = 1.0  # the latest compression ratio, which new slices start with
+        self._resized: dict[int, Segment] = {}  # segments whose compression ratio has changed, by index
+        self._arrivals = bounds.Arrivals()
+        self._mark_due = 0  # size of the active segment at which slices are next closed
+        self._marked_ns = 0  # running time when that was last done
+        self._maintained_ns = 0  # running time of the last maintenance
+        self._is_check_due = False  # a backlog may have reached its limit
         self._is_over = False  # a blocking cursor is at its limit
         self._is_save_due = False  # the cursors must be saved before the next batch
         self._is_changed = False  # the cursors have changed since they were saved
@@ -165,7 +175,10 @@ class Lane:
         self._boots.merge(history.boots)
         for saved_cursor in saved:
             self._restore_cursor(saved_cursor)
-        self._count_missing(missing)
+        self._stored.start(recovered.segments, self.elapsed_at_start_ns())
+        self._stored.restore(self.cursors.values())
+        self.records.accepted = sum(segment.records for segment in recovered.segments)
+        self._count_missing([*missing, *self._damaged_ranges(recovered.damage, missing)])
         return LaneRecovery(
             priority=self.priority,
             end=self.log.end,
@@ -180,10 +193,33 @@ class Lane:
             unknown=unknown,
         )
 
+    def _damaged_ranges(
+        self, damage: Sequence[Damage], missing: Sequence[MissingRange]
+    ) -> list[MissingRange]:
+        """Return the records that were lost in segments without a footer, which would have counted them."""
+        last = {found.segment: found for found in damage}
+        return [
+            MissingRange(
+                name=segment.name,
+                after=segment.after,
+                upto=found.before or segment.last,
+                reason=found.reason,
+                records=records,
+            )
+            for segment in (self.log.segments() if damage else ())
+            if (found := last.get(segment.name)) is not None
+            and not is_columnar(segment)
+            and all(loss.name != segment.name for loss in missing)
+            and (records := self.inventory.unreadable(segment, self._recovered_state.stream_counts(segment)))
+        ]
+
     def _count_missing(self, missing: Sequence[MissingRange]) -> None:
         """Count missing records as dropped for each cursor that had not delivered them."""
         waiting = {entry.cursor.name: entry.records for entry in self.inventory.cursors}
         for loss in missing:
+            if self.keeps_history:
+                self.records.accepted += loss.count
+                self.report_loss(None, LossCause.MISSING, loss.count, loss.upto)
             for name, cursor in self.cursors.items():
                 if cursor.low < loss.upto:
                     count = min(loss.count_of(cursor.streams), waiting.get(name, loss.count))
@@ -209,16 +245,12 @@ class Lane:
         self._epoch = epoch
         self._elapsed_base_ns = elapsed_ns - self._clock.monotonic_ns()
         segments = self.log.segments()
-        self._marks = Marks(Mark(segments[0].after if segments else (0, 0), 0, 0, {}))
-        for segment in segments:
-            self._base = self._marks.last.offset
-            self._counts_at_segment = self._counts.copy()
-            self._counts.update(self._recovered_state.stream_counts(segment))
-            metadata = segment_metadata(segment)
-            oldest = self._marks.last.elapsed_ns
-            age_ns = elapsed_ns if metadata is None else min(elapsed_ns, metadata.elapsed_ns)
-            offset = self._base + segment.size
-            self._marks.add(Mark(segment.last, offset, max(oldest, age_ns), dict(self._counts)))
+        self._marked_ns = self._maintained_ns = elapsed_ns
+        if (active := self.log.active) is not None:
+            self._counts = Counter(self._recovered_state.stream_counts(active))
+            self._sizes = self._stored.sizes(active, self._counts)
+        if self._new_from is None:
+            self._stored.close()
         self.inventory.start_run(epoch, segments, self._recovered_state.stream_counts)
         if self.log.is_roll_due():
             self._roll((epoch, 0))
@@ -241,24 +273,21 @@ class Lane:
             if self._is_save_due or (self._is_changed and self._is_save_old(along_ms)):
                 self._save()
             rest = rest[self._append_some(rest) :]
-            offset = self._offset
-            if offset >= self._mark_due:
-                self._mark()
-            if offset >= self._limit_offset:
+            if self._offset >= self._mark_due:
+                self._mark(self._settings.mark_bytes // 2)
+            if self._is_check_due:
                 self._enforce()
         if self._newest is None:
             raise InvariantError(f"lane {self.priority.name}: nothing to append")
         return self._newest
 
     def _append_some(self, batches: Sequence[StreamBatch]) -> int:
-        """Append batches until the segment is full or a mark or limit is reached, and return their number."""
+        """Append batches until the segment is full or slices must be closed, and return their number."""
         log, active, epoch, definitions = self.log, self.log.active, self._epoch, self._definitions
         if active is None:
             raise InvariantError(f"lane {self.priority.name}: no segment to append to")
         tags, layout_ids = definitions.tags, definitions.layout_ids
-        size_limit = min(
-            self._settings.segment_bytes, self._mark_due - self._base, self._limit_offset - self._base
-        )
+        size_limit = min(self._settings.segment_bytes, self._mark_due)
         end, size = log.end, 0
         records: list[Record] = []
         appended: list[Batch] = []
@@ -274,15 +303,33 @@ class Lane:
             size += len(body) + OVERHEAD_BYTES
             if active.size + size >= size_limit:
                 break
-        self.segment_indexes.builder(active).add_batches(active.planned, log.end, appended)
+        after = log.end
+        self.segment_indexes.builder(active).add_batches(active.planned, after, appended)
         self._newest = log.append_all(RecordType.BATCH, records)
         self._data_end = end
-        last_of, counts, values = self._last_of, self._counts, self.inventory.values
-        for batch, stream in batches[: len(appended)]:
-            last_of[stream] = (epoch, batch.seq)
+        self.records.add(self._newest, len(records))
+        counts, sizes, values = self._counts, self._sizes, self.inventory.values
+        for (position, _, _, body), (batch, stream) in zip(records, batches):  # noqa: B905 - a keyword is slow
+            size = len(body) + OVERHEAD_BYTES
             counts[stream] += 1
+            sizes[stream] += size
             values[stream] += len(batch.values)
+            cursors = self._cursors_of.get(stream)
+            for cursor in self._index_cursors(stream) if cursors is None else cursors:
+                cursor.accepted += 1
+                cursor.backlog.add(after, position, size, self._ratio, self._maintained_ns)
+                if cursor.backlog.size_bytes > cursor.check_bytes:
+                    self._is_check_due = True
+            after = position
         return len(records)
+
+    def _index_cursors(self, stream: str) -> list[Cursor]:
+        """Return the cursors of a stream that is not in the index."""
+        if not self._cursors_of:
+            for cursor in self.cursors.values():
+                for name in cursor.streams:
+                    self._cursors_of.setdefault(name, []).append(cursor)
+        return self._cursors_of.setdefault(stream, [])
 
     # Cursors.
 
@@ -308,15 +355,17 @@ class Lane:
             self._definitions.reserve(stream)
         cursor = self.cursors.get(name)
         if cursor is None:
-            start = self.log.end if self._new_from is None else max(self._new_from, self._compacted_end())
+            start = self.log.end if self._new_from is None else max(self._new_from, self._readable_from())
             cursor = self._create_cursor(name, streams, start, (), keep_ns, max_bytes, full)
+            self._stored.restore([cursor])
         else:
             cursor.streams, cursor.keep_ns, cursor.max_bytes, cursor.full = streams, keep_ns, max_bytes, full
-        cursor.is_configured = True
+        cursor.is_configured, cursor.limit_bytes = True, max_bytes
+        self._cursors_of.clear()
         self._is_save_due = True
         if self._epoch:  # only this cursor: a site may request thousands in a row
             self._is_over |= self._enforce_on(cursor)
-            self._limit_offset = 0  # the next append checks all cursors
+            self._is_check_due = True  # the next append checks all cursors
         return cursor
 
     def set_config_version(self, version: str) -> None:
@@ -325,17 +374,26 @@ class Lane:
 
     def remove_cursor(self, name: str) -> None:
         """Remove a cursor, and the segments that only it needs."""
+        self.cursors[name].drop(self.log.end, LossCause.DISCARDED)
         del self.cursors[name]
+        self._cursors_of.clear()
         self._is_save_due = True
         self._delete_delivered()
 
-    def lag_bytes(self, cursor: Cursor) -> int:
-        """Return the size of a cursor's backlog; see `Extent.lag_bytes`."""
-        return self.extent().lag_bytes(cursor)
+    def oldest_age_ns(self, cursor: Cursor) -> int:
+        """Return the running time since a cursor's oldest waiting record, never overestimated."""
+        return bounds.oldest_age_ns(cursor, self._arrivals, self.elapsed_ns())
 
-    def marks(self) -> Marks:
-        """Return the sparse index of the lane, which the caller must not change."""
-        return self._marks
+    def report_loss(
+        self, cursor: str | None, cause: LossCause, records: int, upto: Position, values: int = 0
+    ) -> None:
+        """Report records that a cursor has lost, or the history if `cursor` is None."""
+        self._is_changed = True
+        if cause is LossCause.DISK_FULL:
+            self.records.retired -= records
+        self._on_loss(
+            Loss(cursor=cursor, lane=self.priority, cause=cause, records=records, upto=upto, values=values)
+        )
 
     def is_blocked(self) -> bool:
         """Return whether appending should pause."""
@@ -344,18 +402,15 @@ class Lane:
         return self._is_over or self.log.is_blocked()
 
     def maintain(self) -> None:
-        """Add marks, save cursors, enforce limits and delete segments.
+        """Close slices, save cursors, enforce limits and delete segments.
 
         Call it about every second. Does no I/O.
         """
         now_ns = self._clock.monotonic_ns()
         elapsed_ns = self._elapsed_base_ns + now_ns
-        last = self._marks.last
-        if (
-            last.position < self.log.end
-            and elapsed_ns - last.elapsed_ns >= self._settings.mark_ms * 1_000_000
-        ):
-            self._mark()
+        self._maintained_ns = elapsed_ns
+        if elapsed_ns - self._marked_ns >= self._settings.mark_ms * 1_000_000:
+            self._mark(self._settings.mark_bytes // 2)
         active = self.log.active
         age_ns = elapsed_ns - self._segment_elapsed_ns
         if active is not None and active.records and age_ns >= self._settings.segment_age_ms * 1_000_000:
@@ -370,8 +425,9 @@ class Lane:
         is_sign_due = self.keeps_history and now_ns - self._saved_ns >= self._settings.mark_ms * 1_000_000
         if self._is_save_due or (is_old and self._is_worth_saving()) or is_sign_due:
             self._save()
-        if self.log.has_older_segments or len(self._marks) > 1:
+        if self.log.has_older_segments or self.trimming.stuck_bytes:
             self._delete_delivered()
+            self.trimming.maintain()
         self._update_inventory(now_ns, has_backlog=low < self._data_end)
 
     def save(self) -> Group:
@@ -400,28 +456,34 @@ class Lane:
         if self.log.writer.failure is None:
             self._save()
         self.log.close()
-        self.inventory.close(self.log.segments(), self._segment_counts(), self._cursor_backlogs())
+        self.inventory.close(self.log.segments(), self._counts, self._cursor_backlogs())
 
     # Internals
 
     @property
     def _offset(self) -> int:
         active = self.log.active
-        return self._base + (active.size if active is not None else 0)
+        return active.size if active is not None else 0
 
-    def extent(self) -> Extent:
-        """Return the lane's current extent, against which backlogs are measured."""
-        return Extent(self._marks, self._offset, self.log.end, self.elapsed_ns(), self._arrivals)
+    @property
+    def busy(self) -> tuple[Segment, ...]:
+        """The segments that a job is replacing."""
+        return self.thinning.sources + self.trimming.sources + self.pinned
 
     def elapsed_ns(self) -> int:
         """Return the journal's current running time."""
         return self._elapsed_base_ns + self._clock.monotonic_ns()
 
-    def _compacted_end(self) -> Position:
-        """Return the position up to which records cannot be delivered again, because they are compacted."""
-        segments = reversed(self.log.segments())
-        compacted = (segment for segment in segments if segment in self.pinned or is_columnar(segment))
-        return next((segment.last for segment in compacted), (0, 0))
+    def _readable_from(self) -> Position:
+        """Return the position up to which records are deleted or compacted, or are about to be."""
+        segments = self.log.segments()
+        start = segments[0].after if segments else (0, 0)
+        for segment in segments:
+            metadata = segment_metadata(segment)
+            if metadata is None or metadata.columnar is None or metadata.carried:
+                break
+            start = segment.last
+        return max([start, *(segment.last for segment in self.busy)])
 
     def _restore_cursor(self, saved_cursor: SavedCursor) -> None:
         full = OverflowPolicy(saved_cursor.full)
@@ -458,7 +520,7 @@ class Lane:
             full=full,
             ranges_max=self._settings.cursor_ranges_max,
             changed=self._on_change,
-            marks_at=self._marks_at,
+            on_loss=self.report_loss,
         )
         self.cursors[name] = cursor
         return cursor
@@ -468,40 +530,36 @@ class Lane:
         if self._is_over:
             self._enforce()
 
-    def _marks_at(self, position: Position) -> tuple[Position, Position]:
-        next_mark = self._marks.after(position)
-        return self._marks.before(position).position, NO_MARK if next_mark is None else next_mark.position
-
-    def _mark(self) -> None:
-        self._marks.add(Mark(self.log.end, self._offset, self.elapsed_ns(), dict(self._counts)))
+    def _mark(self, bytes_min: int) -> None:
+        """Close the slices that have at least this size or are old enough, so that limits can drop them."""
+        self._marked_ns = self.elapsed_ns()
         self._mark_due = self._offset + self._settings.mark_bytes
-        for cursor in self.cursors.values():
-            cursor.mark_added(self.log.end)
+        self._is_check_due = True
+        bounds.close_slices(self.cursors.values(), self._marked_ns, bytes_min=bytes_min)
 
     def _roll(self, position: Position) -> None:
         elapsed_ns = self.elapsed_ns()
         old = self.log.active
-        counts = self._segment_counts()
+        counts = self._counts
         metadata = SegmentMetadata(
-            elapsed_ns, dict(counts), None if old is None else self.segment_indexes.seal(old)
+            elapsed_ns,
+            dict(counts),
+            None if old is None else self.segment_indexes.seal(old),
+            sizes=dict(self._sizes),
         )
         self.log.roll(codec.encode_control_record(metadata), partial(_encode_final_metadata, metadata))
         self._totals.invalidate()
         if old is not None:
             self.segment_indexes.drop(old)
             self.inventory.on_sealed(old, counts)
-        self._base += old.size if old is not None else 0
-        self._counts_at_segment = self._counts.copy()
+            self._resized[old.index] = old
+        self._counts, self._sizes = Counter(), Counter()
         self._definitions.clear()
         self._segment_elapsed_ns = elapsed_ns
         self.thinning.reset_search()
-        self._mark()
+        self._mark(0)
         self._preamble(position)
         self._once_durable(self.inventory.on_rollover(self.log.segments()))
-
-    def _segment_counts(self) -> Counter[str]:
-        """Return the record counts of the active segment, by stream."""
-        return self._counts - self._counts_at_segment
 
     def _once_durable(self, task: Callable[[], None]) -> None:
         """Run a callback on the writer thread once everything appended so far is on disk."""
@@ -510,13 +568,9 @@ class Lane:
 
     def _cursor_backlogs(self) -> tuple[CursorBacklog, ...]:
         """Return each cursor's state with the number of records that it has yet to deliver."""
-        backlogs = []
-        for cursor in self.cursors.values():
-            mark = self._marks.before(cursor.low)
-            is_behind = cursor.low < self._data_end
-            count = cursor.count_between(mark.counts, self._counts, mark=mark.position) if is_behind else 0
-            backlogs.append(CursorBacklog(cursor.saved_state(), count))
-        return tuple(backlogs)
+        return tuple(
+            [CursorBacklog(cursor.saved_state(), cursor.waiting) for cursor in self.cursors.values()]
+        )
 
     def _update_inventory(self, now_ns: int, *, has_backlog: bool) -> None:
         """Update the inventory with the progress of the active segment.
@@ -529,7 +583,7 @@ class Lane:
         is_needed = has_backlog or self.keeps_history or self._is_precise
         if is_needed or self.inventory.is_update_due(now_ns):
             self._inventory_updated_at = listed
-            counts, waiting = self._segment_counts(), self._cursor_backlogs()
+            counts, waiting = self._counts, self._cursor_backlogs()
             self._once_durable(self.inventory.newest(active, counts, waiting, now_ns))
 
     def _preamble(self, position: Position) -> None:
@@ -544,6 +598,7 @@ class Lane:
 
     def _visit(self, segment: Segment, entry: Entry) -> None:
         self._recovered_state.visit(segment, entry)
+        self._stored.visit(segment, entry)
         self.segment_indexes.visit(segment, entry)
 
     def _is_worth_saving(self) -> bool:
@@ -579,73 +634,78 @@ class Lane:
         self._saved_low = {saved_cursor.name: saved_cursor.low for saved_cursor in notes}
 
     def _advance_idle_cursor(self, cursor: Cursor) -> None:
-        """Advance a cursor without a backlog to the end of the lane, so that it retains no segment."""
-        floor = self._recovered_end
-        last_position = max([floor, *(self._last_of.get(stream, floor) for stream in cursor.streams)])
-        if last_position <= cursor.low < self.log.end:
-            cursor.skip_to(self.log.end)
+        """Advance a cursor to its first record or to the end of the lane, so that it retains no segment."""
+        if cursor.low < self._recovered_end and not self.trimming.is_enabled:
+            return  # the owner may still add streams to the cursor, whose stored records are not counted
+        slices = cursor.backlog.slices
+        position = slices[0].after if slices else self.log.end
+        if cursor.low < position:
+            cursor.skip_to(position)
 
     def _enforce(self) -> None:
         """Enforce the size and age limits of every cursor."""
         if not self._epoch:
             return
-        is_over, bound = False, NEVER
-        for cursor in self.cursors.values():
+        self._is_check_due = False
+        cursors = tuple(self.cursors.values())
+        self._apply_compression()
+        # a reload may have raised the journal's limit, which caps that of each cursor
+        limit = max([self._settings.lane_limit(self.priority), *[cursor.max_bytes for cursor in cursors]])
+        bounds.share_lane(cursors, limit - self.trimming.stuck_bytes)
+        is_over = False
+        for cursor in cursors:
             is_over |= self._enforce_on(cursor)
-            bound = min(
-                bound, self.extent().next_check_offset(cursor, is_thinning_ready=self.thinning.is_ready)
-            )
         self._is_over = is_over
-        self._limit_offset = NEVER if is_over else bound
 
     def _enforce_on(self, cursor: Cursor) -> bool:
         """Enforce the limits of one cursor, and return whether it blocks the lane."""
         self._advance_idle_cursor(cursor)
         if cursor.full is OverflowPolicy.BLOCK and cursor.is_configured:
-            return self.extent().is_over_limit(cursor, was_over=self._is_over)
+            return bounds.is_over_limit(cursor, self.oldest_age_ns(cursor), was_over=self._is_over)
         self.thinning.start_if_due(cursor)
-        self._drop(cursor, self.extent().excess(cursor))
+        bounds.drop_excess(cursor, self.elapsed_ns(), is_thinning_ready=self.thinning.is_ready)
         return False
 
-    def _drop(self, cursor: Cursor, upto: Mark | None) -> None:
-        if upto is not None:
-            before = self._marks.before(cursor.low)
-            cursor.drop(upto.position, before.counts, upto.counts, mark=before.position)
-            self._is_changed = True
-
     def _on_packing_gain(self, saving: PackingGain) -> None:
-        """Adjust the offsets after a write took less space than planned."""
+        """Record that a write took less space than planned."""
+        self._resized[saving.segment.index] = saving.segment
         if saving.segment is not self.log.active:
-            self._base -= saving.size
             self._totals.invalidate()
-        self._mark_due -= saving.size
-        self._marks.shrink(saving.upto, saving.upto, saving.size)
 
-    def replace_segments(self, old: Sequence[Segment], new: Segment, records: Mapping[str, int]) -> None:
-        """Replace the adjacent segments `old` with `new`. `records` counts the removed records by stream."""
-        saved = sum(segment.size for segment in old) - new.size
+    def _apply_compression(self) -> None:
+        """Correct the sizes of the backlogs. All streams of a segment count with the same ratio."""
+        for segment in self._resized.values():
+            metadata = segment_metadata(segment)
+            plain_bytes = sum((self._sizes if metadata is None else metadata.sizes).values())
+            self._ratio = ratio = compression_ratio(segment.size, plain_bytes)
+            for cursor in self.cursors.values():
+                for part in cursor.backlog.between(segment.after, segment.last):
+                    cursor.backlog.resize(
+                        part, records=part.records, plain_bytes=part.plain_bytes, ratio=ratio
+                    )
+        self._resized.clear()
+
+    def replace_segments(self, old: Sequence[Segment], new: Segment) -> None:
+        """Replace the adjacent segments `old` with `new`, which is durable."""
         self.log.replace(old, new)
         self._totals.invalidate()
+        self.records.retired += sum(segment.records for segment in old) - new.records
         for segment in old:
             self.segment_indexes.drop(segment)
         if (metadata := segment_metadata(new)) is not None:
             self.inventory.on_replaced(old, new, metadata.counts)
-        self._base -= saved
-        self._mark_due -= saved
-        self._marks.shrink(old[0].after, new.last, saved, records)
-        for counts in (self._counts, self._counts_at_segment):
-            counts.subtract(records)
         self._is_save_due = True
         self._enforce()
 
     def delivered(self) -> DeliveredSegments:
         """Return the sealed segments that no cursor needs, as the same object until they change."""
-        return self._totals.delivered(self._low(), self.thinning.sources + self.pinned)
+        return self._totals.delivered(self._low(), self.busy)
 
     def delete_delivered(self, count: int) -> None:
         """Delete the oldest `count` segments of those that `delivered` returns."""
         for _ in range(count):
             oldest, following = self.log.segments()[:2]
+            self.records.retired += oldest.records
             self.segment_indexes.drop(oldest)
             self.log.delete_first(self.inventory.deleting(oldest, following))
             self._totals.on_first_deleted()
@@ -669,11 +729,9 @@ class Lane:
 
     def _delete_delivered(self) -> None:
         """Delete the segments that every cursor has passed, unless they are retained as history."""
-        if not self.keeps_history and (segments := self.delivered().segments):
-            self.delete_delivered(len(segments))
-        # with `_new_from`, a new cursor may start before the others and need the marks
-        if self._new_from is None and len(self._marks) > 1:
-            self._marks.prune(self._low())
+        delivered = self.delivered()
+        if count := delivered.before_history if self.keeps_history else len(delivered.segments):
+            self.delete_delivered(count)
 
 
 def _encode_final_metadata(metadata: SegmentMetadata, segment: Segment) -> bytes:

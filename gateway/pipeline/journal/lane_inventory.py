@@ -101,6 +101,12 @@ class LaneInventory:
             self._first_index = max(self._first.read())
         return find_missing(segments, self._previous, first=self._first_index, counts=counts)
 
+    def unreadable(self, segment: Segment, records: Mapping[str, int]) -> Counter[str]:
+        """Return by stream how many more records the previous run listed than a scan of the segment found."""
+        contents = () if self._previous is None else self._previous.segments
+        listed = next((content.records for content in contents if content.name == segment.name), {})
+        return Counter(listed) - Counter(records)
+
     def start_run(
         self, epoch: int, segments: Sequence[Segment], counts: Callable[[Segment], Mapping[str, int]]
     ) -> None:

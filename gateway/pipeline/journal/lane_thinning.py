@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from gateway.core.clock import Clock
 from gateway.core.point import Priority
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 from gateway.disk.log import Log
-from gateway.disk.record import Damage
+from gateway.disk.record import Damage, Position
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State
-from gateway.pipeline.journal import thinning, thinning_choice
+from gateway.pipeline.journal import codec, thinning, thinning_choice
+from gateway.pipeline.journal.backlog import compression_ratio
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.jobs import Jobs
+from gateway.pipeline.journal.losses import LossCause
 from gateway.pipeline.journal.settings import JournalSettings
 
-GAIN_MIN: Final = 0.1  # a segment that shrinks by less than this fraction is not thinned again
+GAIN_MIN: Final = 0.1  # a segment whose backlog shrinks by less than this fraction is not thinned again
 
 _log = logging.getLogger("gateway.journal")
 
@@ -31,11 +33,16 @@ class ThinnedLane(Protocol):
     cursors: dict[str, Cursor]
     keeps_history: bool
 
-    def lag_bytes(self, cursor: Cursor) -> int: ...
+    @property
+    def busy(self) -> tuple[Segment, ...]: ...
+
+    def report_loss(
+        self, cursor: str | None, cause: LossCause, records: int, upto: Position, values: int = 0
+    ) -> None: ...
 
     def elapsed_ns(self) -> int: ...
 
-    def replace_segments(self, old: Sequence[Segment], new: Segment, records: Mapping[str, int]) -> None: ...
+    def replace_segments(self, old: Sequence[Segment], new: Segment) -> None: ...
 
 
 class LaneThinning:
@@ -66,7 +73,7 @@ class LaneThinning:
     @property
     def is_ready(self) -> bool:
         """Whether a thinning job could start once a backlog is large enough."""
-        return not self.sources and not self._nothing_to_thin
+        return not self._lane.busy and not self._nothing_to_thin
 
     def reset_search(self) -> None:
         """Note that there may be new segments to thin."""
@@ -75,7 +82,7 @@ class LaneThinning:
     def start_if_due(self, cursor: Cursor) -> None:
         """Start thinning a cursor's backlog if thinning is due and no other job is running."""
         lane = self._lane
-        if self.sources or not thinning_choice.is_thinning_due(lane.lag_bytes(cursor), cursor):
+        if not thinning_choice.is_thinning_due(cursor.lag_bytes, cursor) or lane.busy:
             return
         chosen = thinning_choice.choose_segments(
             cursor,
@@ -112,15 +119,37 @@ class LaneThinning:
         self.sources = ()
         if lane.log.writer.failure is not None or lane.log.writer.state is State.CLOSED:
             return  # recovery picks up the new segment at the next startup
-        for cursor in lane.cursors.values():
-            cursor.thinned += sum(result.values.get(stream, 0) for stream in cursor.streams)
+        thinned = [
+            cursor for cursor in lane.cursors.values() if not cursor.streams.isdisjoint(result.task.steps)
+        ]
+        own_bytes = sum(self._recount(cursor, result) for cursor in thinned)
         for damage in result.damage:
             self._report(damage)
         self._is_low_on_space = False
         self._unshrinkable -= {segment.name for segment in sources}
-        if result.saved_bytes < sum(segment.size for segment in sources) * GAIN_MIN:
+        if result.saved_bytes < own_bytes * GAIN_MIN:
             self._unshrinkable.add(result.segment.name)
-        lane.replace_segments(sources, result.segment, result.records)
+        lane.replace_segments(sources, result.segment)
+
+    def _recount(self, cursor: Cursor, result: thinning.ThinningResult) -> float:
+        """Remove the thinned records from a backlog, and return the previous size of the rewritten part."""
+        segment, backlog, waiting = result.segment, cursor.backlog, cursor.waiting
+        lists = [result.kept[tag] for tag in map(codec.stream_tag, cursor.streams) if tag in result.kept]
+        ratio = compression_ratio(segment.size, sum(kept.plain_bytes for kept in result.kept.values()))
+        previous_bytes = 0.0
+        for part in backlog.between(segment.after, segment.last):
+            previous_bytes += part.size_bytes
+            left = [kept.measure(max(part.after, cursor.low), part.upto, cursor.ranges) for kept in lists]
+            records = min(part.records, sum(count for count, _ in left))
+            backlog.resize(part, records=records, plain_bytes=sum(size for _, size in left), ratio=ratio)
+        values = sum(result.values.get(stream, 0) for stream in cursor.streams)
+        cursor.thinned += values
+        removed = waiting - cursor.waiting
+        if result.damage and removed:  # the two causes cannot be told apart, and damage must raise an alarm
+            self._lane.report_loss(cursor.name, LossCause.UNREADABLE, removed, segment.last)
+        elif removed or values:
+            self._lane.report_loss(cursor.name, LossCause.THINNED, removed, segment.last, values)
+        return previous_bytes
 
     def _on_failure(self, error: Exception) -> None:
         """Handle a failed job.

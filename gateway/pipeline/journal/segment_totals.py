@@ -12,7 +12,7 @@ from typing import Final
 from gateway.disk.log import Log
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
-from gateway.pipeline.journal.history import segment_metadata
+from gateway.pipeline.journal.history import is_trimmed, segment_metadata
 from gateway.pipeline.journal.segment_index import Stage
 
 
@@ -36,6 +36,11 @@ class DeliveredSegments:
             for segment, note in notes
             if note is not None and note.columnar is not None and note.columnar.stage is Stage.AGGREGATES
         )
+
+    @cached_property
+    def before_history(self) -> int:
+        """The number of segments up to the last trimmed one, which do not belong to the history."""
+        return max((number for number, item in enumerate(self.segments, 1) if is_trimmed(item)), default=0)
 
     @cached_property
     def first_time_ns(self) -> int | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from gateway.core.point import Priority
 from gateway.disk.block import Compression
 from gateway.disk.writer import LogSettings
 from gateway.pipeline.journal.acknowledged import RANGES_MAX
@@ -25,6 +26,11 @@ class JournalSettings(msgspec.Struct, frozen=True, kw_only=True):
     mark_ms: int = 60_000  # resolution of record ages
     compression: Compression = Compression.NONE
     waits_for_turn: bool = False  # group writes of one event loop iteration, even with no interval
+    lane_bytes: dict[Priority, int] = {}  # limit of all backlogs of a lane together; none by default
+
+    def lane_limit(self, lane: Priority) -> int:
+        """Return the disk space that the backlogs of a lane may take together."""
+        return self.lane_bytes.get(lane, 1 << 63)
 
     def log(self) -> LogSettings:
         """Return the settings for the underlying disk log."""

@@ -11,7 +11,7 @@ from gateway.pipeline.journal.retention import RetentionStats
 
 
 class CursorStats(msgspec.Struct, frozen=True, kw_only=True):
-    """Statistics of one cursor. `lag_bytes` and `dropped_records` are upper bounds."""
+    """Statistics of one cursor."""
 
     name: str
     is_configured: bool
@@ -73,7 +73,7 @@ def lane_stats(lane: Lane) -> LaneStats:
         waiting_bytes=lane.log.waiting_bytes(),
         waiting_bytes_max=lane.log.waiting_bytes_max,
         commits=writer.commits,
-        written_bytes=writer.bytes_written,
+        written_bytes=writer.bytes_written + lane.trimming.written_bytes,
         commits_ns=writer.commits_ns,
         commit_p99_ns=latencies[len(latencies) * 99 // 100] if latencies else 0,
         cursors=tuple(
@@ -83,9 +83,9 @@ def lane_stats(lane: Lane) -> LaneStats:
                 low=cursor.low,
                 ranges=len(cursor.ranges),
                 ranges_forgotten=cursor.discarded_ranges,
-                lag_bytes=lane.lag_bytes(cursor),
+                lag_bytes=cursor.lag_bytes,
                 lag_bytes_max=cursor.max_bytes,
-                oldest_age_ns=lane.extent().oldest_age_ns(cursor),
+                oldest_age_ns=lane.oldest_age_ns(cursor),
                 dropped_records=cursor.dropped,
                 dropped_upto=cursor.dropped_upto,
                 thinned_values=cursor.thinned,

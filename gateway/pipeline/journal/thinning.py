@@ -7,7 +7,7 @@ changing tag does not end on a stale value). A retained value records how many w
 from __future__ import annotations
 
 import errno
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
@@ -22,9 +22,10 @@ from gateway.disk.rewrite import read, rewrite
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.acknowledged import Range, covers
+from gateway.pipeline.journal.backlog import RecordList
 from gateway.pipeline.journal.codec import RecordType, SegmentMetadata, StoredBatch
 from gateway.pipeline.journal.lane_index import index_entry
-from gateway.pipeline.journal.segment_index import SegmentIndexBuilder
+from gateway.pipeline.journal.segment_index import SegmentIndex, SegmentIndexBuilder
 
 FACTOR_MAX: Final = 1024  # maximum thinning factor; beyond it the oldest records are dropped
 
@@ -43,6 +44,7 @@ class ThinningTask(msgspec.Struct, frozen=True, kw_only=True):
     created_ns: int
     compression: Compression
     elapsed_ns: int  # running time of the last source segment
+    is_trimmed: bool  # a source is trimmed, so the result is no history either
 
 
 class ThinningResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,7 +52,7 @@ class ThinningResult(msgspec.Struct, frozen=True, kw_only=True):
 
     task: ThinningTask
     segment: Segment
-    records: Mapping[str, int]  # removed records by stream, including those that no cursor needed
+    kept: Mapping[int, RecordList]  # the remaining records, by stream tag
     values: Mapping[str, int]  # removed values that a cursor still needed, by stream
     damage: tuple[Damage, ...]
 
@@ -85,8 +87,7 @@ class Thinner:
         self._last: dict[int, int] = {}
         self._builder = SegmentIndexBuilder()
         self._defined: set[tuple[int, bytes]] = set()
-        self.kept: Counter[int] = Counter()  # retained records by stream tag
-        self.records: Counter[str] = Counter()
+        self.kept: dict[int, RecordList] = defaultdict(RecordList)  # by stream tag
         self.values: Counter[str] = Counter()
         for name, steps in task.steps.items():
             self._names[codec.stream_tag(name)] = name
@@ -123,14 +124,11 @@ class Thinner:
                     yield entry
                 continue
             if self._is_delivered(entry):
-                self.records[self._name(entry.stream)] += 1
                 continue
             factor = self._factor.get((segment.index, entry.stream))
             if factor is None or self._thin_batch(entry, factor, number):
-                self.kept[entry.stream] += 1
+                self.kept[entry.stream].add(entry)
                 yield entry
-            else:
-                self.records[self._name(entry.stream)] += 1
 
     def index_written(self, entry: Entry) -> None:
         """Index an entry that was written to the new segment."""
@@ -139,11 +137,16 @@ class Thinner:
     def encode_footer(self, segment: Segment) -> bytes:
         """Return the encoded footer of the new segment."""
         task = self._task
-        counts = {self._name(tag): count for tag, count in self.kept.items()}
-        segment_index = self._builder.build().with_file_offsets(segment)
-        return codec.encode_control_record(
-            SegmentMetadata(task.elapsed_ns, counts, segment_index, dict(task.streams))
+        index = self._builder.build().with_file_offsets(segment)
+        metadata = SegmentMetadata(
+            task.elapsed_ns,
+            {self._name(tag): len(records) for tag, records in self.kept.items()},
+            SegmentIndex((), (), (), ()) if task.is_trimmed else index,
+            dict(task.streams),
+            sizes={self._name(tag): records.plain_bytes for tag, records in self.kept.items()},
+            is_trimmed=task.is_trimmed,
         )
+        return codec.encode_control_record(metadata)
 
     def _record_stream_name(self, entry: Entry) -> None:
         try:
@@ -258,7 +261,7 @@ def thin(
     return ThinningResult(
         task=task,
         segment=segment,
-        records=dict(thinner.records),
+        kept=dict(thinner.kept),
         values=dict(thinner.values),
         damage=tuple(damage),
     )

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
-from gateway.disk.log import Log, random_salt
+from gateway.aio.environment import current_environment
+from gateway.disk.log import Log
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.acknowledged import Range
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
-from gateway.pipeline.journal.history import segment_metadata
+from gateway.pipeline.journal.history import is_trimmed, segment_metadata
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.journal.thinning import FACTOR_MAX, ThinningTask
 
@@ -33,7 +34,7 @@ class ThinningChoice(msgspec.Struct, frozen=True):
 
 def is_thinning_due(lag_bytes: int, cursor: Cursor) -> bool:
     """Return whether a backlog of `lag_bytes` should be thinned."""
-    return cursor.full is OverflowPolicy.THIN and lag_bytes > int(cursor.max_bytes * THIN_START_FRACTION)
+    return cursor.full is OverflowPolicy.THIN and lag_bytes > int(cursor.limit_bytes * THIN_START_FRACTION)
 
 
 def choose_segments(
@@ -48,7 +49,10 @@ def choose_segments(
     """
     sealed = [segment for segment in segments if is_fully_committed(segment) and segment.last > cursor.low]
     levels = [
-        FACTOR_MAX if segment.name in useless else _level(segment, cursor.streams) for segment in sealed
+        FACTOR_MAX
+        if segment.name in useless or not cursor.backlog.between(segment.after, segment.last)
+        else _level(segment, cursor.streams)
+        for segment in sealed
     ]
     factor = max([2, *(level for level in levels if level < FACTOR_MAX)])
     while factor <= FACTOR_MAX:
@@ -75,7 +79,7 @@ def _adjacent_segments(
             expected + size > segment_bytes
             or source_bytes + segment.size > SOURCE_SEGMENTS_MAX * segment_bytes
         )
-        if run and (is_enough or len(run) >= SOURCES_MAX):
+        if run and (is_enough or len(run) >= SOURCES_MAX or is_trimmed(segment) != is_trimmed(run[0])):
             break
         run.append(segment)
         source_bytes += segment.size
@@ -90,6 +94,8 @@ def is_fully_committed(segment: Segment) -> bool:
 
 def _level(segment: Segment, streams: Iterable[str]) -> int:
     metadata = segment_metadata(segment)
+    if metadata is not None and metadata.columnar is not None:
+        return FACTOR_MAX
     thinned: Mapping[str, int] = metadata.thinned if metadata is not None else {}
     return min((thinned.get(stream, 1) for stream in streams), default=FACTOR_MAX)
 
@@ -105,7 +111,6 @@ def build_task(
     created_ns: int,
     elapsed_ns: int,
     is_history_kept: bool,
-    salt: Callable[[], int] = random_salt,
 ) -> ThinningTask:
     """Build the rewrite task: thin the streams that no other cursor needs, and drop records that no cursor
     needs.
@@ -128,7 +133,7 @@ def build_task(
     return ThinningTask(
         directory=log.directory,
         lane=lane,
-        salt=salt(),
+        salt=current_environment().salt(),
         sources=choice.sources,
         streams={name: level for name, level in levels.items() if level > 1}
         | dict.fromkeys(exclusive, choice.factor),
@@ -140,6 +145,7 @@ def build_task(
             for name in exclusive
         },
         passed=passed,
+        is_trimmed=is_trimmed(choice.sources[0]),
         created_ns=created_ns,
         compression=settings.compression,
         elapsed_ns=last.elapsed_ns if last is not None else elapsed_ns,

@@ -72,9 +72,9 @@ class Scenario:
         reader = journal.reader(cursor, cursor.low)
         for _ in range(rounds):
             for _ in range(chance.randrange(1, 6)):
-                receipt = bench.append(stream=chance.choice("aab"))
+                receipt = bench.append(stream=(stream := chance.choice("aab")))
                 position = journal.end(N)
-                if bench.journal._lanes[N]._last_of.get("a") == position:
+                if stream == "a":
                     self.accepted.add(position)
                     receipt.on_commit(lambda position=position: self.committed.add(position))
             journal.commit()
@@ -93,6 +93,7 @@ class Scenario:
         everything_there = {r.position for r in read_all(bench.journal.reader(N, (0, 0))) if r.stream == "a"}
         delivered = numbers(bench.backlog(cursor))
         assert delivered == sorted(set(delivered))
+        assert cursor.waiting == len(delivered)
         assert set(delivered) <= self.accepted
         assert everything_there <= self.accepted
         missing = self.committed - self.acknowledged - set(delivered)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.pipeline.journal.bounds import Extent
+from gateway.pipeline.journal import bounds
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.runtime.store import CURSOR_SAVE_MS
@@ -24,8 +24,8 @@ from tests.pipeline.journal.support import (
 
 
 def test_requesting_a_cursor_does_not_check_all_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    bench, checked, excess = Bench(FaultyFileSystem()), [], Extent.excess
-    monkeypatch.setattr(Extent, "excess", lambda self, cursor: checked.append(cursor) or excess(self, cursor))
+    bench, checked = Bench(FaultyFileSystem()), []
+    monkeypatch.setattr(bounds, "drop_excess", lambda cursor, *_, **__: checked.append(cursor))
     cursors = [bench.cursor(f"c{number}") for number in range(5)]
     assert checked == cursors
     bench.put(1)
@@ -150,7 +150,7 @@ def test_drop_oldest_discards_and_counts_the_oldest_and_respects_max_bytes() -> 
     assert remaining == positions_up_to(1, 300, cursor.low[1] + 1)
     assert stats.dropped_records == 300 - len(remaining)
     assert stats.dropped_upto == cursor.low
-    assert 10 < len(remaining) <= 60
+    assert 5000 <= sum(record.size for record in bench.backlog(cursor)) <= 5000 + 2 * SMALL.mark_bytes
     assert not bench.journal.is_blocked()
     bench.journal.close()
     second_run = reopen(bench)
@@ -160,7 +160,7 @@ def test_drop_oldest_discards_and_counts_the_oldest_and_respects_max_bytes() -> 
     second_run.put(300)  # the counts of the previous run come from its segments
     dropped = second_run.journal.stats().lanes[0].cursors[0].dropped_records
     exact = 600 - len(second_run.backlog(second_run.cursor(max_bytes=5000)))
-    assert exact <= dropped <= exact + 40  # over by at most the segment that held the low mark at start-up
+    assert dropped == exact
 
 
 def test_what_was_acknowledged_is_not_counted_as_dropped() -> None:
@@ -251,7 +251,7 @@ def test_a_power_cut_that_is_longer_than_keep_loses_no_backlog() -> None:
 
 def test_a_reader_does_not_deliver_what_was_dropped_meanwhile() -> None:
     bench = Bench(FaultyFileSystem())
-    cursor = bench.cursor(max_bytes=6500)
+    cursor = bench.cursor(max_bytes=3500)
     bench.put(60)
     reader = bench.journal.reader(cursor, cursor.low)
     first = numbers(reader.read(1000))

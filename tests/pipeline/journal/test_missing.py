@@ -24,10 +24,11 @@ STREAMS = "ab"
 def fill(disk: FaultyFileSystem, *, count: int = 60, is_closed: bool = True) -> Bench:
     """Write alternating records of two streams over several segments.
 
-    Stream `a` has a cursor that acknowledges nothing.
+    Each stream has a cursor that acknowledges nothing.
     """
     bench = Bench(disk)
     bench.cursor("c", streams="a")
+    bench.cursor("d", streams="b")
     for number in range(count):
         bench.put(stream=STREAMS[number % 2])
         bench.clock.now_ns += SECOND_NS // 10
@@ -191,6 +192,7 @@ def test_without_an_inventory_a_gap_between_two_files_is_noticed_once() -> None:
 def test_deletion_on_a_full_disk_raises_no_alarm_later() -> None:
     disk = FaultyFileSystem()
     bench = fill(disk, is_closed=False)
+    bench.cursor("d", streams="b").skip_to(bench.journal.end(N))
     for path in [path for path in disk.entries if path.suffix == ".first"]:
         del disk.entries[path]
     disk.room = 0

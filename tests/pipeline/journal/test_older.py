@@ -59,7 +59,7 @@ def test_torn_format_1_journal_is_truncated_and_continues(older: Path) -> None:
 
 def test_format_1_segments_can_be_thinned(older: Path) -> None:
     bench = open_after_update()
-    cursor = bench.cursor("a", streams="a", full=OverflowPolicy.THIN, max_bytes=4000)
+    cursor = bench.cursor("a", streams="a", full=OverflowPolicy.THIN, max_bytes=2400)
     for _ in range(6):  # small steps, so that the oldest records need not be dropped
         bench.put(2)
         bench.clock.now_ns += SECOND_NS

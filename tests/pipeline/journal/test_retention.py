@@ -239,5 +239,5 @@ def test_memory_does_not_grow_with_the_length_of_history() -> None:
     bench = HistoryBench(FaultyFileSystem(), keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     bench.cursor()
     bench.run_for(500)
-    assert len(bench.journal._lanes[N]._marks) < 5
+    assert not bench.cursor().backlog.slices
     assert len(bench.journal._lanes[N].segment_indexes._builders) <= 2

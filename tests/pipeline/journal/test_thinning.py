@@ -144,7 +144,8 @@ def test_events_alone_cannot_be_thinned_and_the_oldest_are_dropped() -> None:
     assert cursor.dropped > 0
     assert cursor.thinned == 0
     assert bench.journal.stats().lanes[0].cursors[0].lag_bytes <= MAX_BYTES + 8 * PLAIN.mark_bytes
-    assert bench.journal.stats().lanes[0].size_bytes <= MAX_BYTES + 2 * PLAIN.segment_bytes
+    # the limit does not count definitions, cursors and footers, which are a quarter of these small segments
+    assert bench.journal.stats().lanes[0].size_bytes <= MAX_BYTES * 4 / 3 + 2 * PLAIN.segment_bytes
 
 
 @BOTH

@@ -1,0 +1,69 @@
+"""Measures how much the cursors need of the sealed segments that a backlog keeps on disk."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+import msgspec
+
+from gateway.disk.segment import Segment
+from gateway.pipeline.journal.backlog import compression_ratio
+from gateway.pipeline.journal.backlog_recovery import row_totals, totals_of
+from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
+from gateway.pipeline.journal.history import segment_metadata
+
+CARRIED_SHARE_MAX: Final = 0.25  # segments are compacted if at most this share must also be copied as rows
+THINNED_CARRIED_SHARE_MAX: Final = 1 / 16  # of a limit with `full: thin`; copied rows cannot be thinned
+
+
+class HeldSegment(msgspec.Struct, frozen=True, kw_only=True):
+    """A sealed segment that cannot be deleted, because it or an older one has waiting records."""
+
+    segment: Segment
+    owed_bytes: int  # estimated size of its waiting records
+    gain_bytes: int  # estimated space that trimming would free
+    sealed_ns: int | None  # running time; None if the footer is damaged
+    is_trimmed: bool
+    is_columnar: bool
+    may_be_thinned: bool
+
+
+def measure(segment: Segment, cursors: Collection[Cursor]) -> HeldSegment:
+    """Return how much of a segment the cursors need."""
+    metadata = segment_metadata(segment)
+    totals = {} if metadata is None else row_totals(segment, metadata)
+    plain_bytes = sum(size for _, size in totals.values())
+    ratio = compression_ratio(segment.size, plain_bytes)
+    owed, may_be_thinned = 0.0, False
+    for cursor in cursors:
+        slices = cursor.backlog.between(segment.after, segment.last)
+        if not (waiting := sum(part.records for part in slices)):
+            continue
+        count, size = totals_of(cursor, totals)
+        owed += size * ratio * waiting / count if count else sum(part.size_bytes for part in slices)
+        is_large = cursor.backlog.size_bytes > cursor.limit_bytes * THINNED_CARRIED_SHARE_MAX
+        may_be_thinned |= cursor.full is OverflowPolicy.THIN and is_large
+    is_trimmed = metadata is not None and metadata.is_trimmed
+    return HeldSegment(
+        segment=segment,
+        owed_bytes=round(owed),
+        gain_bytes=max(0, round((plain_bytes * ratio if is_trimmed else segment.size) - owed)),
+        sealed_ns=None if metadata is None else metadata.elapsed_ns,
+        is_trimmed=is_trimmed,
+        is_columnar=metadata is not None and metadata.columnar is not None,
+        may_be_thinned=may_be_thinned,
+    )
+
+
+def compactable(held: Sequence[HeldSegment]) -> tuple[Segment, ...]:
+    """Return the longest run of oldest segments whose waiting records are few enough to be copied."""
+    owed = size = count = 0
+    for number, item in enumerate(held, 1):
+        if not (item.is_columnar or item.is_trimmed):
+            if item.may_be_thinned:
+                break
+            owed, size = owed + item.owed_bytes, size + item.segment.size
+        if owed <= size * CARRIED_SHARE_MAX:
+            count = number
+    return tuple(item.segment for item in held[:count])
