@@ -60,7 +60,7 @@ def compactable(held: Sequence[HeldSegment]) -> tuple[Segment, ...]:
     """Return the longest run of oldest segments whose waiting records are few enough to be copied."""
     owed = size = count = 0
     for number, item in enumerate(held, 1):
-        if not (item.is_columnar or item.is_trimmed):
+        if not item.is_columnar:
             if item.may_be_thinned:
                 break
             owed, size = owed + item.owed_bytes, size + item.segment.size

@@ -144,8 +144,9 @@ def _compacted_records(
     for segment in (segment for segment in view.files if segment.last > after):
         index = LaneIndex().for_segment(segment)
         assert index is not None
-        # A row reader finds no values here, but verifies every checksum, including those of the aggregates.
-        yield from _row_records(msgspec.structs.replace(view, files=[segment]), filesystem, after, report)
+        # A row reader verifies every checksum. The values of its undelivered records are in the columns too.
+        for _ in _row_records(msgspec.structs.replace(view, files=[segment]), filesystem, after, report):
+            pass
         try:
             yield from columnar_records(filesystem, segment, index, after, report)
         except OSError as error:

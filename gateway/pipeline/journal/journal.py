@@ -408,9 +408,9 @@ class Journal:
             self.retention.attach(self._each_lane)
 
     def compact_history(self, limits: HistoryLimits, *, is_allowed: Callable[[], bool]) -> None:
-        """Keep history within `limits`, and compact delivered segments while `is_allowed()`.
+        """Keep history within `limits`, and compact sealed segments while `is_allowed()`.
 
-        Only the historian can read a compacted segment; a `Reader` finds no records in it.
+        Only the historian can read a compacted segment; a `Reader` finds only its undelivered records.
         """
         self.set_history_limits(
             keep_ns=max(limits.keep_ns, limits.aggregates_keep_ns), max_bytes=limits.max_bytes

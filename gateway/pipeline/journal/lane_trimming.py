@@ -76,10 +76,10 @@ class LaneTrimming:
     def history(self) -> Sequence[HeldSegment]:
         """Return the segments behind a backlog whose history can be removed, oldest first."""
         self._survey()
-        return self._history
+        return self._history if self._clock.monotonic_ns() >= self._retry_ns else ()
 
     def compactable(self) -> DeliveredSegments:
-        """Return the oldest segments that may be compacted, as the same object until they change."""
+        """Return the segments that are mostly history, as the same object until they change."""
         self._survey()
         return self._compactable
 
@@ -129,7 +129,9 @@ class LaneTrimming:
                 break
             self._held.append(measure(segment, cursors))
         self._classify(has_failed=now_ns < self._retry_ns)
-        segments = delivered.segments + compactable(self._held)
+        start = max((number for number, item in enumerate(self._held, 1) if item.is_trimmed), default=0)
+        segments = () if start else delivered.segments[delivered.before_history :]
+        segments += compactable(self._held[start:])
         if segments != self._compactable.segments:
             self._compactable = DeliveredSegments(segments)
 

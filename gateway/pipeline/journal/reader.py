@@ -18,6 +18,7 @@ from gateway.pipeline.journal.acknowledged import Range, covers
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.codec import Layouts, RecordType
 from gateway.pipeline.journal.cursor import Cursor
+from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.lane_index import LaneIndex
 from gateway.pipeline.journal.segment_index import SegmentIndex, definitions_at, entry_at
 
@@ -175,9 +176,16 @@ class Reader:
 
     def _first_above(self, lost: set[str]) -> Segment | None:
         for segment in self._log.segments():
-            if segment.name not in lost and (segment.last > self._after or not segment.sealed):
+            is_above = segment.last > self._after or not segment.sealed
+            if is_above and segment.name not in lost and not self._is_only_history(segment):
                 return segment
         return None
+
+    def _is_only_history(self, segment: Segment) -> bool:
+        """Return whether a segment is compacted and has no rows for the cursor."""
+        if self._cursor is None or (metadata := segment_metadata(segment)) is None:
+            return False
+        return metadata.columnar is not None and self._cursor.streams.isdisjoint(metadata.carried)
 
     def _start(self, segment: Segment, file: File) -> tuple[int, Position]:
         """Return the offset at which to start reading a segment and the preceding position, using the index

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, Protocol
 
 import msgspec
 
+from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State
+from gateway.pipeline.journal.lane_trimming import LaneTrimming
+from gateway.pipeline.journal.losses import LossCause
 from gateway.pipeline.journal.segment_totals import DeliveredSegments
 
 _log = logging.getLogger("gateway.history")
@@ -23,6 +28,11 @@ class RetainedLane(Protocol):
     """The part of a lane that retention uses."""
 
     keeps_history: bool
+    trimming: LaneTrimming
+
+    def report_loss(self, cursor: str | None, cause: LossCause, records: int, upto: Position) -> None:
+        """Report lost records; `cursor` is None for the history."""
+        ...
 
     def elapsed_ns(self) -> int:
         """Return the journal's running time."""
@@ -67,7 +77,7 @@ class ReferencedFiles(Protocol):
 class RetentionStats(msgspec.Struct, frozen=True, kw_only=True):
     """Statistics on retained and deleted history. Counters start at startup."""
 
-    kept_bytes: int  # size of the segments that no cursor needs
+    kept_bytes: int  # size of the segments that are mostly or only history
     limit_bytes: int
     keep_ns: int
     oldest_ns: int | None  # wall-clock time of the oldest record
@@ -86,7 +96,8 @@ class Retention:
     full.
 
     Age is measured in the journal's running time, so clock steps and downtime delete nothing. `max_bytes`
-    limits the whole journal, including the backlog; a growing backlog displaces history.
+    limits the whole journal, including the backlog; a growing backlog displaces history. Behind a backlog,
+    segments are trimmed to their waiting records instead of being deleted.
 
     Use it on the owner's thread only. `free_bytes` must not block.
     """
@@ -109,6 +120,7 @@ class Retention:
         self._deleted = self._deleted_bytes = 0
         self._deleted_early = self._deleted_early_bytes = 0
         self._is_low_on_space = False
+        self._released: Counter[RetainedLane] = Counter()  # segments to trim, during `enforce`
         self.keeps_aggregates = False  # whether compaction makes space by reducing values to aggregates
         self._tolerated_bytes: int | None = None  # limit of the current excess over `max_bytes`
 
@@ -131,20 +143,21 @@ class Retention:
 
     def enforce(self) -> None:
         """Delete history that exceeds the limits. Call this about once a second."""
-        if not any(lane.delivered().segments for lane in self._lanes):
+        self._released.clear()
+        if not any(lane.delivered().segments or lane.trimming.history() for lane in self._lanes):
             self._is_low_on_space = False
             return
-        for lane in self._lanes:
-            for segment in self._too_old(lane):
-                self._delete(lane, segment)
+        released_bytes = sum(self._expire(lane) for lane in self._lanes)
         referenced_bytes = 0 if self._referenced_files is None else self._referenced_files.total_bytes()
         excess = sum(lane.size_bytes() for lane in self._lanes) + referenced_bytes - self._max_bytes
+        excess -= released_bytes
         if excess <= 0:
             self._tolerated_bytes = None
         while excess > 0 and (oldest := self._oldest()) is not None and not self._spares_aggregates(excess):
-            excess -= self._size(oldest[1])
-            self._delete(*oldest)
-        self._free_disk_space()
+            excess -= self._remove(*oldest)
+        if not self._released:  # otherwise that may already free enough
+            self._free_disk_space()
+        self._trim_released(is_early=False)
 
     def missing_bytes(self) -> int:
         """Return how many more bytes of free disk space are needed."""
@@ -160,7 +173,7 @@ class Retention:
 
     def stats(self) -> RetentionStats:
         """Return the retention statistics."""
-        lanes = [lane.delivered() for lane in self._lanes]
+        lanes = [lane.trimming.compactable() for lane in self._lanes]
         oldest = min(filter(None, (delivered.first_time_ns for delivered in lanes)), default=None)
         if self._referenced_files is None:
             kept_bytes = sum(delivered.size_bytes for delivered in lanes)
@@ -176,6 +189,18 @@ class Retention:
             gave_way_segments=self._deleted_early,
             gave_way_bytes=self._deleted_early_bytes,
         )
+
+    def _expire(self, lane: RetainedLane) -> int:
+        """Remove the history that is too old, and return the space that trimming has yet to free."""
+        for segment in self._too_old(lane):
+            self._remove(lane, segment)
+        held = () if lane.delivered().segments else lane.trimming.history()
+        for number, item in enumerate(held, 1):
+            if item.sealed_ns is not None:
+                if lane.elapsed_ns() - item.sealed_ns <= self._keep_ns:
+                    break
+                self._released[lane] = number
+        return sum(item.gain_bytes for item in held[: self._released[lane]])
 
     def _too_old(self, lane: RetainedLane) -> list[Segment]:
         """Return the expired segments.
@@ -203,7 +228,7 @@ class Retention:
 
         They are the oldest segments, and years of them may free less space than one segment of values.
         """
-        delivered = [lane.delivered() for lane in self._lanes] if self.keeps_aggregates else []
+        delivered = [lane.trimming.compactable() for lane in self._lanes] if self.keeps_aggregates else []
         aggregates = sum(segments.aggregates_bytes for segments in delivered)
         if not 0 < aggregates < self._max_bytes * AGGREGATES_SHARE_MAX:
             return False
@@ -223,12 +248,10 @@ class Retention:
         missing = self.missing_bytes()
         freed_bytes = 0
         while missing > 0 and (oldest := self._oldest()) is not None:
-            size = self._size(oldest[1])
+            size = self._remove(*oldest, is_early=True)
             missing -= size
             freed_bytes += size
-            self._deleted_early += 1
-            self._deleted_early_bytes += size
-            self._delete(*oldest)
+        self._trim_released(is_early=True)
         if freed_bytes and not self._is_low_on_space:
             _log.warning(
                 "low disk space: deleting history before its retention period ends",
@@ -241,7 +264,12 @@ class Retention:
 
         A segment of unknown age was sealed by an older version and counts as the oldest.
         """
-        first = [(lane, passed[0]) for lane in self._lanes if (passed := lane.delivered().segments)]
+        first = []
+        for lane in self._lanes:
+            if passed := lane.delivered().segments:
+                first.append((lane, passed[0]))
+            elif len(held := lane.trimming.history()) > self._released[lane]:
+                first.append((lane, held[self._released[lane]].segment))
         never = 1 << 62
         return max(
             first,
@@ -254,7 +282,36 @@ class Retention:
             0 if self._referenced_files is None else self._referenced_files.bytes_freed_with(segment)
         )
 
-    def _delete(self, lane: RetainedLane, segment: Segment) -> None:
-        self._deleted_bytes += self._size(segment)
+    def _remove(self, lane: RetainedLane, segment: Segment, *, is_early: bool = False) -> int:
+        """Delete the oldest history of a lane or release it for trimming, and return its size."""
+        if not lane.delivered().segments:
+            self._released[lane] += 1
+            return sum(item.gain_bytes for item in lane.trimming.history() if item.segment is segment)
+        size = self._size(segment)
         lane.delete_delivered(1)
-        self._deleted += 1
+        self._count(lane, (segment,), size, segment.records, is_early=is_early)
+        return size
+
+    def _trim_released(self, *, is_early: bool) -> None:
+        for lane, count in self._released.items():
+            lane.trimming.start(
+                lane.trimming.history()[:count], partial(self._on_trimmed, lane, is_early=is_early)
+            )
+        self._released.clear()
+
+    def _on_trimmed(
+        self, lane: RetainedLane, old: Sequence[Segment], new: Segment, *, is_early: bool
+    ) -> None:
+        size = max(0, sum(segment.size for segment in old) - new.size)
+        self._count(lane, old, size, sum(segment.records for segment in old) - new.records, is_early=is_early)
+
+    def _count(
+        self, lane: RetainedLane, segments: Sequence[Segment], size: int, records: int, *, is_early: bool
+    ) -> None:
+        self._deleted += len(segments)
+        self._deleted_bytes += size
+        if is_early:
+            self._deleted_early += len(segments)
+            self._deleted_early_bytes += size
+        if is_early and records:
+            lane.report_loss(None, LossCause.DISK_FULL, records, segments[-1].last)

@@ -91,7 +91,8 @@ def test_cached_totals_equal_a_full_pass(seed: int) -> None:
         assert history is not None
         assert lane.delivered().segments == delivered
         assert lane.size_bytes() == sum(segment.size for segment in segments)
-        assert history.kept_bytes == sum(segment.size for segment in delivered)
+        assert lane.delivered().size_bytes == sum(segment.size for segment in delivered)
+        assert history.kept_bytes == sum(segment.size for segment in lane.trimming.compactable().segments)
     assert lane.deleted_segments
 
 

@@ -31,6 +31,7 @@ from gateway.pipeline.journal.columnar.slab import Slab
 from gateway.pipeline.journal.columnar.transposition import SLAB_BYTES_MAX, Transposition
 from gateway.pipeline.journal.lane_index import LaneIndex
 from gateway.pipeline.journal.segment_index import Chunk, Columnar, SegmentIndex, Stage
+from gateway.pipeline.journal.trimming import Claim, ClaimedRecords
 
 SLAB_SAMPLES_MAX: Final = 200_000  # slabs are joined up to this size, which bounds the memory of any reader
 
@@ -45,6 +46,7 @@ class CompactionTask(msgspec.Struct, frozen=True, kw_only=True):
     lane: int
     created_ns: int
     boots: tuple[Boot, ...]
+    claims: tuple[Claim, ...] = ()  # undelivered records, which are also copied as rows
 
     @property
     def temporary(self) -> Path:
@@ -91,8 +93,11 @@ def compact(filesystem: FileSystem, task: CompactionTask, is_cancelled: Callable
         if task.stage is Stage.AGGREGATES and index.chunks:  # outlines are always read whole
             whole = Chunk(HEADER_BYTES, index.chunks[0].after, *writer.times)
             index = msgspec.structs.replace(index, chunks=(whole,))
-        writer.finish(_metadata(task.stage, sources, index, writer))
-    return damage
+        metadata, claimed = _metadata(task.stage, sources, index, writer), ClaimedRecords(task.claims)
+        ratio = writer.add_rows(claimed.read(filesystem, sources))
+        sizes = {name: round(size * ratio) for name, size in claimed.sizes.items()}
+        writer.finish(msgspec.structs.replace(metadata, sizes=sizes, carried=dict(claimed.counts)))
+    return damage + [found for found in claimed.damage if found not in damage]
 
 
 def load_segment(filesystem: FileSystem, path: Path, *, stored_as: Path | None = None) -> Segment:

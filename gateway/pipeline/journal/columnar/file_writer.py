@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from hashlib import sha256
 from typing import Final
 
@@ -9,8 +10,9 @@ import msgspec
 import zstandard
 
 from gateway.disk import record
+from gateway.disk.block import Compression, Packer
 from gateway.disk.filesystem import File
-from gateway.disk.record import Position
+from gateway.disk.record import Entry, Position
 from gateway.disk.segment import HEADER_BYTES, Segment, encode_footer, encode_header
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.codec import RecordType, SegmentMetadata
@@ -109,6 +111,22 @@ class ColumnarWriter:
         data = _encode(Directory(layouts, self.gaps, self._add(_encode(self.origins))))
         return self._add(data), self._add(data)
 
+    def add_rows(self, entries: Iterable[Entry]) -> float:
+        """Store records as in a row segment, after the directories. Return their compression ratio."""
+        packer, salt, start = Packer(Compression.ZSTD), self._segment.salt, self._offset
+        rows: list[bytes] = []
+        size = written = 0
+        for entry in entries:
+            rows.append(
+                record.encode(entry.type, entry.position, entry.stream, entry.time_ns, entry.body, salt)
+            )
+            size += len(rows[-1])
+            if size - written >= _WRITE_BYTES:
+                self._write(b"".join(data for data, _ in packer.pack(rows, salt)))
+                rows, written = [], size
+        self._write(b"".join(data for data, _ in packer.pack(rows, salt)))
+        return (self._offset - start) / max(1, size)
+
     def finish(self, metadata: SegmentMetadata) -> None:
         """Write the footer, preceded by a copy of its metadata, and make the file durable."""
         note = codec.encode_control_record(metadata)
@@ -135,7 +153,10 @@ class ColumnarWriter:
         return self._append(RecordType.COLUMNS, self._segment.after, self._compress(data))
 
     def _append(self, kind: RecordType, position: Position, body: bytes) -> Extent:
-        data, offset = record.encode(kind, position, 0, 0, body, self._segment.salt), self._offset
+        return self._write(record.encode(kind, position, 0, 0, body, self._segment.salt))
+
+    def _write(self, data: bytes) -> Extent:
+        offset = self._offset
         self._buffer += data
         self._offset += len(data)
         if len(self._buffer) >= _WRITE_BYTES:

@@ -23,11 +23,14 @@ from gateway.disk.writer import State
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.columnar import policy
 from gateway.pipeline.journal.columnar.policy import Candidate, Choice, HistoryLimits
+from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.jobs import Jobs
+from gateway.pipeline.journal.lane_trimming import LaneTrimming
 from gateway.pipeline.journal.retention import AGGREGATES_SHARE_MAX, RetentionStats
 from gateway.pipeline.journal.segment_index import Stage
 from gateway.pipeline.journal.segment_totals import DeliveredSegments
+from gateway.pipeline.journal.trimming import claims_of
 
 if TYPE_CHECKING:
     from gateway.pipeline.journal.columnar.compaction import CompactionTask
@@ -46,6 +49,11 @@ class CompactedLane(Protocol):
     priority: Priority
     log: Log
     pinned: tuple[Segment, ...]
+    cursors: dict[str, Cursor]
+    trimming: LaneTrimming
+
+    @property
+    def busy(self) -> tuple[Segment, ...]: ...
 
     def delivered(self) -> DeliveredSegments: ...
 
@@ -62,15 +70,19 @@ class _Job:
         self.sources: Final = sources
         self.task: Final = task
         self.is_cancelled = False  # read on the job's thread
-        self._checked: DeliveredSegments | None = None  # the last list that had all sources
+        self._claimants: Final = set(lane.cursors.values())
+        self._checked: DeliveredSegments | None = None  # changes with the lane's segments
 
     def is_current(self) -> bool:
-        """Return whether all sources still exist and are delivered."""
-        delivered = self.lane.delivered()
+        """Return whether all sources still exist, and no other job or new cursor needs them."""
+        lane, delivered = self.lane, self.lane.delivered()
         if delivered is not self._checked:
-            if not {segment.name for segment in delivered.segments}.issuperset(self.task.sources):
+            free = {segment.name for segment in lane.log.segments()} - {segment.name for segment in lane.busy}
+            if not free.issuperset(self.task.sources):
                 return False
             self._checked = delivered
+        if claims_of(set(lane.cursors.values()) - self._claimants, self.sources[-1].last):
+            return False
         return self.lane.log.writer.state is State.RUNNING
 
 
@@ -130,7 +142,7 @@ class Compactor:
                 self._job.is_cancelled = True
         elif now_ns >= self._due_ns:
             self._due_ns = now_ns + CHECK_NS
-            delivered = [lane.delivered() for lane in self._lanes]
+            delivered = [lane.trimming.compactable() for lane in self._lanes]
             if delivered != self._checked or now_ns >= self._recheck_ns:
                 self._checked, self._recheck_ns = delivered, now_ns + RECHECK_NS
                 self._start_next()
@@ -181,7 +193,7 @@ class Compactor:
 
     def _candidates(self, lane: CompactedLane) -> list[Candidate]:
         candidates, now_ns = [], lane.elapsed_ns()
-        for segment in lane.delivered().segments:
+        for segment in lane.trimming.compactable().segments:
             metadata = segment_metadata(segment)
             if metadata is None:  # a crash left it without a footer
                 candidates.append(Candidate(segment, None, 0, 0, is_excluded=True))
@@ -211,6 +223,7 @@ class Compactor:
             lane=int(lane.priority),
             created_ns=self._clock.wall_ns(),
             boots=self._boots.known,
+            claims=claims_of(lane.cursors.values(), sources[-1].last),
         )
         job = self._job = _Job(lane, sources, task)
         self._jobs.submit(
