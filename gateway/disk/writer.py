@@ -217,6 +217,11 @@ class Writer:
         self._deletions.append((path, before))
         self._wake()
 
+    @property
+    def is_deleting(self) -> bool:
+        """Whether files are scheduled for deletion."""
+        return bool(self._deletions)
+
     def run_soon(self, job: Callable[[], None]) -> None:
         """Schedule a file operation on the writer thread. It must not raise."""
         self._jobs.append(job)

@@ -10,9 +10,11 @@ from typing import Final, Protocol
 
 import msgspec
 
+from gateway.disk.log import Log
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State
+from gateway.pipeline.journal.disk_shortage import DiskShortage
 from gateway.pipeline.journal.lane_trimming import LaneTrimming
 from gateway.pipeline.journal.losses import LossCause
 from gateway.pipeline.journal.segment_totals import DeliveredSegments
@@ -28,6 +30,7 @@ class RetainedLane(Protocol):
     """The part of a lane that retention uses."""
 
     keeps_history: bool
+    log: Log
     trimming: LaneTrimming
 
     def report_loss(self, cursor: str | None, cause: LossCause, records: int, upto: Position) -> None:
@@ -120,6 +123,7 @@ class Retention:
         self._deleted = self._deleted_bytes = 0
         self._deleted_early = self._deleted_early_bytes = 0
         self._is_low_on_space = False
+        self._shortage = DiskShortage()
         self._released: Counter[RetainedLane] = Counter()  # segments to trim, during `enforce`
         self.keeps_aggregates = False  # whether compaction makes space by reducing values to aggregates
         self._tolerated_bytes: int | None = None  # limit of the current excess over `max_bytes`
@@ -145,7 +149,7 @@ class Retention:
         """Delete history that exceeds the limits. Call this about once a second."""
         self._released.clear()
         if not any(lane.delivered().segments or lane.trimming.history() for lane in self._lanes):
-            self._is_low_on_space = False
+            self._is_low_on_space, self._shortage = False, DiskShortage()
             return
         released_bytes = sum(self._expire(lane) for lane in self._lanes)
         referenced_bytes = 0 if self._referenced_files is None else self._referenced_files.total_bytes()
@@ -155,9 +159,11 @@ class Retention:
             self._tolerated_bytes = None
         while excess > 0 and (oldest := self._oldest()) is not None and not self._spares_aggregates(excess):
             excess -= self._remove(*oldest)
-        if not self._released:  # otherwise that may already free enough
-            self._free_disk_space()
-        self._trim_released(is_early=False)
+        missing = self._bytes_to_free()
+        if self._released:  # that may already free enough
+            self._trim_released(is_early=False)
+        else:
+            self._free_disk_space(missing)
 
     def missing_bytes(self) -> int:
         """Return how many more bytes of free disk space are needed."""
@@ -243,15 +249,25 @@ class Retention:
             _log.warning("the history grows faster than it is compacted: deleting the oldest aggregates")
         return excess <= self._tolerated_bytes
 
-    def _free_disk_space(self) -> None:
-        """Delete history early when disk space is low, so that recording can continue."""
+    def _bytes_to_free(self) -> int:
         missing = self.missing_bytes()
+        if self._referenced_files is not None:  # the next file needs its space at once
+            return missing
+        writers = [lane.log.writer for lane in self._lanes]
+        free, now_ns = self._free_bytes() if missing > 0 else None, self._lanes[0].elapsed_ns()
+        return self._shortage.bytes_to_free(writers, missing_bytes=missing, free_bytes=free, now_ns=now_ns)
+
+    def _free_disk_space(self, missing: int) -> None:
+        """Delete history early when disk space is low, so that recording can continue."""
         freed_bytes = 0
         while missing > 0 and (oldest := self._oldest()) is not None:
             size = self._remove(*oldest, is_early=True)
             missing -= size
             freed_bytes += size
         self._trim_released(is_early=True)
+        for lane in self._lanes:
+            if lane.writer_state() is State.FULL:
+                lane.log.writer.flush()  # retry now, so that the next check sees the result
         if freed_bytes and not self._is_low_on_space:
             _log.warning(
                 "low disk space: deleting history before its retention period ends",

@@ -11,6 +11,7 @@ from gateway.core.samples import Sample
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.historian import RunningEpoch
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.losses import HistoryCounts, LossCause
 from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.declared_limits import reaches
@@ -174,9 +175,37 @@ def test_suddenly_full_disk_gets_space_by_deleting_history(
     bench.put()
     assert bench.journal.is_full
     bench.maintain()
-    bench.journal.commit()
+    bench.maintain()
     assert not bench.journal.is_full
     assert bench.history.gave_way_segments > 0
+
+
+def test_a_briefly_full_disk_costs_only_the_oldest_file_and_reports_it() -> None:
+    disk, losses = FaultyFileSystem(), []
+    bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
+    bench.journal.report_losses(losses.append)
+    bench.run_for(100)
+    disk.room = 0
+    bench.run_for(4)
+    assert not bench.journal.is_full
+    disk.room = None
+    bench.run_for(70)
+    assert bench.history.gave_way_segments == 1
+    lost = bench.oldest() - 1
+    assert [(loss.cursor, loss.cause, loss.records) for loss in losses] == [(None, LossCause.DISK_FULL, lost)]
+    assert bench.journal.history_counts() == HistoryCounts(174, 174 - lost, 0)
+
+
+def test_a_lasting_shortage_restores_the_reserve() -> None:
+    disk = FaultyFileSystem()
+    bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
+    bench.run_for(100)
+    disk.room = 2000
+    bench.run_for(1)
+    assert bench.history.gave_way_segments == 0
+    bench.clock.now_ns += 60 * SECOND_NS
+    bench.run_for(1)
+    assert disk.room > 2900
 
 
 def test_thinning_spares_delivered_history_and_counts_removed_values() -> None:
