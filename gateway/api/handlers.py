@@ -22,6 +22,7 @@ _BUILTIN_PATHS: Final = (
     "/v1/history",
     "/v1/interventions",
     "/v1/uplinks",
+    "/v1/losses",
     "/v1/commands",
     "/v1/links/NAME/frames",
 )

@@ -158,6 +158,7 @@ class Core:
         self._counters: Final = make_counter_store(CounterFile(filesystem, state))
         self._spans: Final = make_counter_store(CounterFile(filesystem, state, SPANS))
         self.windows: TimeWindows | None = None
+        self._journal = store.journal
         segments = [segment for lane in LANES for segment in store.journal.segments(lane)[-2:]]
         # time of the previous run's last record
         self._stopped_ns = max([segment.last_time_ns for segment in segments], default=0)
@@ -177,6 +178,7 @@ class Core:
         """
         site, layouts = compiled.site, compiled.layouts
         self.deliveries.set_site(site, compiled.journal_layouts)
+        self._journal.set_copies(compiled.history_copies)
         streams: list[Subscription] = [
             *self.deliveries.streams(),
             *((stream, ()) for stream in compiled.history),
@@ -242,6 +244,7 @@ class Core:
     def maintain(self) -> None:
         """Run the periodic maintenance. Called once per second."""
         self._store.maintain()
+        self.deliveries.ledger.count_unstored(self._store.unstored_batches)
         self.hub.each_second()
         self.discarded_values.publish()
         for device in self.hub.source_times.devices_to_read():

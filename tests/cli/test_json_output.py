@@ -56,6 +56,7 @@ ACTIONS = {
     "patients": "confirm release",
     "service": "install reload uninstall",
     "shadow": "confirm discard",
+    "losses": "acknowledge",
     "uplinks": "discard resend",
     "user": "add allow certificate forbid password remove role",
 }

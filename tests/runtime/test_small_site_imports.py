@@ -17,7 +17,7 @@ NEEDED_OF_FEATURES = {
     # Tags and drivers have alarms without a section, and every site has the service `own alarms`.
     *(
         f"gateway.features.alarms.{name}"
-        for name in ("compiling", "restored_alarms", "system_alarms", "system_faults")
+        for name in ("compiling", "loss_alarm", "restored_alarms", "system_alarms", "system_faults")
     ),
     # Every site has the service `analyze`.
     *(f"gateway.features.forecasts.{name}" for name in ("api", "config", "service")),

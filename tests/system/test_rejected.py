@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from gateway.cli.losses import losses
 from gateway.cli.uplinks import uplinks
 from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
@@ -68,6 +69,11 @@ def test_refused_messages_survive_a_kill_and_can_be_resent_or_discarded(
         assert [(line["did"], line["outcome"]) for line in gateway.audit("uplinks")] == [
             (action, outcome) for action in ("discard", "resend") for outcome in ("asked", "done")
         ]
+        for words in ([], ["acknowledge", "--why", "seen"]):
+            result = CliRunner().invoke(losses, [*words, "--state", str(gateway.state)])
+            assert f"lost {after['plant/d2']} records: an operator discarded the data" in result.output
+        assert gateway.get("/v1/losses").json["losses"] == []
+        assert gateway.audit("uplinks")[-1]["why"] == "seen"
         assert gateway.stop()[0] == 0
 
 

@@ -14,7 +14,7 @@ from gateway.pipeline.delivery.stranded import StrandedBacklogs
 class DiscardedBacklogs(msgspec.Struct, frozen=True, kw_only=True):
     """The backlogs that were discarded."""
 
-    batches: dict[str, int]  # an upper bound, by rule
+    batches: dict[str, int]  # by rule
 
 
 def discard_route(stranded: StrandedBacklogs, log: AccessLog) -> Route:

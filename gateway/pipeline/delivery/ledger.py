@@ -51,6 +51,7 @@ class Ledger:
         self._queues: Final[dict[_Key, _Queue]] = {}
         self._expiring: Final[set[_Key]] = set()  # queues whose age limit the user wrote
         self._history: Final = RecordCounts(partial(losses.add, *_HISTORY))
+        self._unstored = 0
         for lane, name in journal.orphans():
             if (cursor := journal.saved_cursor(name, lane=lane)) is not None:
                 self._queue(lane, cursor)
@@ -89,6 +90,12 @@ class Ledger:
             if key not in in_use:
                 self.detach(key[1], queue.cursor)
 
+    def count_unstored(self, total: int) -> None:
+        """Count the records that a failed disk has kept from the history. `total` is their number so far."""
+        records, self._unstored = total - self._unstored, total
+        if records and self._journal.retention is not None:
+            self._history.drop(DropReason.UNSTORED, records)
+
     def accounts(self) -> tuple[Account, ...]:
         """Return the accounts of the configured receivers, and of removed ones that had records."""
         waiting: Counter[str] = Counter()
@@ -106,7 +113,8 @@ class Ledger:
             if stream in configured or counts.accepted or waiting[stream]
         ]
         if (history := self._journal.history_counts()) is not None:
-            self._history.accepted, self._history.delivered = history.accepted, history.delivered
+            self._history.accepted = history.accepted + self._unstored
+            self._history.delivered = history.delivered
             accounts.append(self._history.account(*_HISTORY, waiting=history.waiting))
         return tuple(accounts)
 

@@ -120,12 +120,12 @@ def _values_of(model: Model) -> dict[str, Any]:
 
 
 def _with_values(model: Model, values: Mapping[str, Any]) -> Model:
-    """Return a copy of a model with the result of `_values_of`."""
+    """Return a copy of a model with the result of `_values_of`. Defaults do not count as set by the user."""
     return model.model_copy(
         update={
             name: _with_values(value, values[name]) if isinstance(value, Model) else values[name]
             for name, value in model
-            if name in values
+            if name in values and values[name] != value
         }
     )
 

@@ -173,7 +173,7 @@ class UplinkStatus(msgspec.Struct, frozen=True, kw_only=True):
     own_acknowledged_total: int = 0
     messages_per_s: float = 0.0  # acknowledged messages
     quarantined_total: int = 0  # permanently rejected by the peer and quarantined
-    dropped_total: int = 0  # dropped by the buffer's policy because it was full
+    dropped_total: int = 0  # includes earlier runs; `Status.receivers` has the reasons
     # values removed from the backlog because the buffer was full, over all runs
     thinned_values_total: int = 0
     reconnects_total: int = 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import re
 
 import pytest
@@ -186,6 +187,43 @@ def test_one_acknowledgement_ends_the_alarm_and_the_warning(play, request_line):
         assert response.status == 200, response
         assert not await site.has_alarm()
         assert not await site.losses()
+
+    play(story)
+
+
+def test_a_failed_disk_drops_records_for_the_history_and_an_unreachable_receiver(play):
+    async def story(site):
+        plc = '  plc: {host: "127.0.0.1:502", unit: 1, tags: {c: {at: "hr:0", type: int16}}}\n'
+        text = SITE.replace("devices:\n", "devices:\n" + plc).replace(
+            "where: {hall: north}", "report: {heartbeat: 2s}"
+        )
+        await site.begin(text + "journal: {history: {keep: 1d}, on_failure: live_only}\n")
+        site.disk.sync_error = errno.EIO
+        await asyncio.sleep(20)
+        await site.connect()
+        assert (await site.account())["waiting"] <= 2
+        losses = (await site.get("/v1/losses"))["losses"]
+        assert {(loss["kind"], loss["reason"]) for loss in losses} == {
+            ("rule", "unstored"),
+            ("history", "unstored"),
+        }
+
+    play(story)
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_expiry_under_the_default_limit_is_a_loss(play, is_changed):
+    async def story(site):
+        await site.begin(SITE)
+        if is_changed:
+            await site.change(SITE.replace("where: {hall: north}", "match: d/b"))
+            await site.restart()
+        for _day in range(10):
+            site.clock.boot_ns -= 86_400 * 10**9
+            await asyncio.sleep(2)
+        await site.account()
+        assert (await site.get("/v1/losses"))["losses"][0]["reason"] == "too_old"
+        assert "expired" not in str((await site.get("/v1/status"))["receivers"])
 
     play(story)
 
