@@ -34,7 +34,7 @@ def generate(seed: int, length: int = STEPS) -> Story:
         steps.append(episode[0])
         if episode[1:]:
             unfinished.append(episode[1:])
-    return Story(seed, site, tuple(steps))
+    return Story(seed, site, tuple(step for group in steps for step in group.split("; ")))
 
 
 def _choose_site(dice: Random) -> Site:

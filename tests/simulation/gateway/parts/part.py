@@ -39,7 +39,10 @@ class Part:
 
     @classmethod
     def episodes(cls, dice: Random, site: Site) -> list[list[str]]:
-        """Return possible sequences of steps, such as a fault and its repair. Other steps come in between."""
+        """Return possible sequences of steps, such as a fault and its repair.
+
+        Other steps come in between, except between those that are joined with `; `.
+        """
         return []
 
     def configure(self, config: Config) -> None:
