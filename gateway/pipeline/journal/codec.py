@@ -71,6 +71,7 @@ class SavedCursor(msgspec.Struct, array_like=True, frozen=True):
     dropped: int
     dropped_upto: Position
     thinned: int = 0
+    thinned_after: Position = (0, 0)
 
 
 class CursorsRecord(msgspec.Struct, array_like=True, frozen=True):
@@ -118,6 +119,7 @@ class StoredBatch(msgspec.Struct, array_like=True, gc=False):
     native: int | tuple[int | None, ...] | None
     missing: int | tuple[int, ...] = 0  # omitted when it is 0
     is_history: bool = False  # omitted when false; older versions read such a batch as an interrogation
+    copied: bool | tuple[int, ...] = False  # the columns that the history has from another stream; True: all
 
     @property
     def effective_cause(self) -> Cause:
@@ -243,10 +245,20 @@ def _is_encodable(name: str) -> bool:
     return name.isascii() or not any("\ud800" <= character <= "\udfff" for character in name)
 
 
-def encode_batch(batch: Batch, layout_id: bytes) -> bytes:
-    """Encode a batch, except for epoch, seq and received time, which are in the record header."""
+def encode_batch(batch: Batch, layout_id: bytes, copied: frozenset[int] | None = None) -> bytes:
+    """Encode a batch, except for epoch, seq and received time, which are in the record header.
+
+    The history ignores the columns in `copied`.
+    """
     values: tuple[Any, ...] = batch.values
     is_history = batch.cause is Cause.HISTORY
+    rest: tuple[object, ...] = (
+        (batch.missing, True) if is_history else (batch.missing,) if batch.missing else ()
+    )
+    if copied:
+        columns = batch.columns or range(len(values))
+        is_whole = len(copied) == len(batch.layout) or copied.issuperset(columns)
+        rest = (batch.missing, is_history, is_whole or sorted(copied.intersection(columns)))
     while True:
         row = (
             values,
@@ -258,7 +270,7 @@ def encode_batch(batch: Batch, layout_id: bytes) -> bytes:
             batch.source_time_ns,
             batch.time_quality,
             batch.native,
-            *((batch.missing, True) if is_history else (batch.missing,) if batch.missing else ()),
+            *rest,
         )
         try:
             return layout_id + _encode(row)
@@ -270,7 +282,11 @@ def encode_batch(batch: Batch, layout_id: bytes) -> bytes:
 
 def decode_batch(entry: Entry, layout: Layout) -> Batch:
     """Decode a batch. Raises `msgspec.DecodeError` or `ValueError` if the body is not a valid batch."""
-    stored = _decode_batch(memoryview(entry.body)[LAYOUT_ID_BYTES:])
+    return to_batch(_decode_batch(memoryview(entry.body)[LAYOUT_ID_BYTES:]), entry, layout)
+
+
+def to_batch(stored: StoredBatch, entry: Entry, layout: Layout) -> Batch:
+    """Return the batch of a record whose body is decoded."""
     return Batch(
         layout=layout,
         values=stored.values,
@@ -289,9 +305,14 @@ def decode_batch(entry: Entry, layout: Layout) -> Batch:
     )
 
 
-def decode_stored_batch(body: bytes) -> StoredBatch:
-    """Decode a batch without its layout. Raises the same errors as `decode_batch`."""
-    return _decode_batch(memoryview(body)[LAYOUT_ID_BYTES:])
+def decode_history(body: bytes) -> StoredBatch | None:
+    """Decode the rows of a batch that belong to the history, if any. Raises the errors of `decode_batch`."""
+    stored = _decode_batch(memoryview(body)[LAYOUT_ID_BYTES:])
+    if isinstance(stored.copied, bool):
+        return None if stored.copied else stored
+    copied, columns = set(stored.copied), stored.columns or range(len(stored.values))
+    rows = [row for row, column in enumerate(columns) if column not in copied]
+    return _with_rows(stored, rows, _rows(stored.missing, rows)) if rows else None
 
 
 def encode_values(values: Sequence[Value]) -> bytes:
@@ -340,9 +361,13 @@ def thin_batch(
         return None
     if len(rows) == len(stored.values) and not any(missing) and not stored.missing:
         return body
+    return body[:LAYOUT_ID_BYTES] + _encode(_with_rows(stored, rows, missing if any(missing) else 0))
+
+
+def _with_rows(stored: StoredBatch, rows: list[int], missing: int | tuple[int, ...]) -> StoredBatch:
     columns = range(len(stored.values)) if stored.columns is None else stored.columns
     is_whole = len(rows) == len(stored.values)
-    thinned = StoredBatch(
+    return StoredBatch(
         values=_rows(stored.values, rows),
         monotonic_ns=stored.monotonic_ns,
         quality=_rows(stored.quality, rows),
@@ -352,10 +377,10 @@ def thin_batch(
         source_time_ns=_rows(stored.source_time_ns, rows),
         time_quality=_rows(stored.time_quality, rows),
         native=_rows(stored.native, rows),
-        missing=missing if any(missing) else 0,
+        missing=missing,
         is_history=stored.is_history,
+        copied=stored.copied,
     )
-    return body[:LAYOUT_ID_BYTES] + _encode(thinned)
 
 
 def _rows(column: Any, rows: list[int]) -> Any:

@@ -52,6 +52,7 @@ class Cursor:
         self.dropped = 0  # records dropped, over all runs
         self.dropped_upto: Position = (0, 0)  # position up to which records were dropped
         self.thinned = 0  # values removed by thinning, over all runs
+        self.thinned_after: Position = (0, 0)  # the history may rely on the records from before `full: thin`
         self._acknowledged = Acknowledged(low, ranges, ranges_max=ranges_max)
         self._changed = changed
         self._on_loss = on_loss
@@ -145,4 +146,5 @@ class Cursor:
             self.dropped,
             self.dropped_upto,
             self.thinned,
+            self.thinned_after,
         )

@@ -13,6 +13,8 @@ from gateway.pipeline.journal.backlog_recovery import row_totals, totals_of
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.history import segment_metadata
 
+GAIN_SHARE_MIN: Final = 0.5  # a segment is trimmed if that frees this share of it
+MERGED_SHARE: Final = 1 / 64  # a trimmed segment is merged if it is this small beside the next ones
 CARRIED_SHARE_MAX: Final = 0.25  # segments are compacted if at most this share must also be copied as rows
 THINNED_CARRIED_SHARE_MAX: Final = 1 / 16  # of a limit with `full: thin`; copied rows cannot be thinned
 

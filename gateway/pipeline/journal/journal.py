@@ -26,6 +26,7 @@ from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.codec import RECONSTRUCTED_MAX, Layouts
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.columnar.scheduler import Compactor
+from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.historian import Historian
 from gateway.pipeline.journal.jobs import Jobs, WriteMode
@@ -215,6 +216,11 @@ class Journal:
         these objects.
         """
         self._layouts.use(layouts)
+
+    def set_copies(self, copies: Copies) -> None:
+        """Mark these columns in new records as copies, which are delivered but are not history."""
+        for lane in self._each_lane:
+            lane.copies = copies
 
     def set_config_version(self, version: str) -> None:
         """Layouts that are first used from now on are recorded under this version."""

@@ -33,6 +33,7 @@ from gateway.pipeline.journal.codec import (
     SavedCursor,
     SegmentMetadata,
 )
+from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.definitions import Definitions
 from gateway.pipeline.journal.history import RecoveredState, is_columnar, segment_metadata
@@ -93,6 +94,7 @@ class Lane:
         self.log.writer.on_saving = self._on_packing_gain
         self._totals = SegmentTotals(self.log)
         self.cursors: dict[str, Cursor] = {}
+        self.copies: Copies = {}
         self.deleted_segments = 0
         self.keeps_history = False  # if set, delivered segments stay until `delete_delivered` is called
         self.pinned: tuple[Segment, ...] = ()  # being replaced by compaction, so they must not be deleted
@@ -297,7 +299,8 @@ class Lane:
                 raise InvariantError(f"lane {self.priority.name}: batch {end} after {before}, epoch {epoch}")
             tag = tags.get(stream) or definitions.stream(stream)
             layout_id = layout_ids.get(batch.layout) or definitions.layout(batch.layout)
-            body = codec.encode_batch(batch, layout_id)
+            copied = self.copies.get((stream, batch.layout)) if self.copies else None
+            body = codec.encode_batch(batch, layout_id, copied)
             records.append((end, tag, batch.received_ns, body))
             appended.append(batch)
             size += len(body) + OVERHEAD_BYTES
@@ -359,6 +362,8 @@ class Lane:
             cursor = self._create_cursor(name, streams, start, (), keep_ns, max_bytes, full)
             self._stored.restore([cursor])
         else:
+            if full is OverflowPolicy.THIN and cursor.full is not full:
+                cursor.thinned_after = self.log.end
             cursor.streams, cursor.keep_ns, cursor.max_bytes, cursor.full = streams, keep_ns, max_bytes, full
         cursor.is_configured, cursor.limit_bytes = True, max_bytes
         self._cursors_of.clear()
@@ -497,7 +502,7 @@ class Lane:
             full,
         )
         cursor.dropped, cursor.dropped_upto = saved_cursor.dropped, saved_cursor.dropped_upto
-        cursor.thinned = saved_cursor.thinned
+        cursor.thinned, cursor.thinned_after = saved_cursor.thinned, saved_cursor.thinned_after
         cursor.is_configured = False
 
     def _create_cursor(

@@ -222,10 +222,13 @@ class LaneScan:
         if not pick:
             return None
         try:
-            batch = codec.decode_batch(entry, layout)
+            stored = codec.decode_history(entry.body)
         except (msgspec.DecodeError, ValueError) as error:
             self._unreadable(entry, part, f"cannot decode the record: {error}")
             return None
+        if stored is None:
+            return None
+        batch = codec.to_batch(stored, entry, layout)
         if batch.time_quality and self._lane.boots is not None:
             self._lane.boots.correct_time(batch)
         return samples(batch, pick)

@@ -14,7 +14,13 @@ from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 from gateway.disk.record import Damage
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State
-from gateway.pipeline.journal.held_segments import HeldSegment, compactable, measure
+from gateway.pipeline.journal.held_segments import (
+    GAIN_SHARE_MIN,
+    MERGED_SHARE,
+    HeldSegment,
+    compactable,
+    measure,
+)
 from gateway.pipeline.journal.jobs import Jobs
 from gateway.pipeline.journal.lane_thinning import ThinnedLane
 from gateway.pipeline.journal.segment_totals import DeliveredSegments
@@ -22,11 +28,11 @@ from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.journal.thinning_choice import SOURCE_SEGMENTS_MAX, SOURCES_MAX, is_fully_committed
 from gateway.pipeline.journal.trimming import TrimmingTask, claims_of, trim
 
-GAIN_SHARE_MIN: Final = 0.5  # a segment is trimmed if that frees this share of it
-URGENT_GAIN_SHARE_MIN: Final = 0.1  # the same, once the lane has reached `URGENT_SHARE` of its limit
+URGENT_GAIN_SHARE_MIN: Final = (
+    0.1  # replaces `GAIN_SHARE_MIN` once the lane is at `URGENT_SHARE` of its limit
+)
 URGENT_SHARE: Final = 0.75
 SPARED_SEGMENTS: Final = 2  # this much space is not worth a job, so that a short outage rewrites nothing
-MERGED_SHARE: Final = 1 / 64  # the previous result is copied again if it is this small beside the sources
 SURVEY_NS: Final = 10 * NS_PER_S
 RETRY_NS: Final = 60 * NS_PER_S
 

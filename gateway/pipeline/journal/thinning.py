@@ -44,6 +44,7 @@ class ThinningTask(msgspec.Struct, frozen=True, kw_only=True):
     created_ns: int
     compression: Compression
     elapsed_ns: int  # running time of the last source segment
+    spared_upto: Position  # records up to here are history, and stay complete
     is_trimmed: bool  # a source is trimmed, so the result is no history either
 
 
@@ -126,7 +127,11 @@ class Thinner:
             if self._is_delivered(entry):
                 continue
             factor = self._factor.get((segment.index, entry.stream))
-            if factor is None or self._thin_batch(entry, factor, number):
+            if (
+                factor is None
+                or entry.position <= self._task.spared_upto
+                or self._thin_batch(entry, factor, number)
+            ):
                 self.kept[entry.stream].add(entry)
                 yield entry
 

@@ -128,7 +128,7 @@ def build_task(
             wanting = [other for other in (cursor, *others) if name in other.streams]
             low = min((other.low for other in wanting), default=(1 << 32, 0))
             passed[codec.stream_tag(name)] = (low, wanting[0].ranges if len(wanting) == 1 else ())
-    last = notes[-1]
+    last, is_backlog_only = notes[-1], is_trimmed(choice.sources[0])
     levels = {name: min(factors.get(name, 1) for factors in thinned) for name in names}
     return ThinningTask(
         directory=log.directory,
@@ -145,7 +145,10 @@ def build_task(
             for name in exclusive
         },
         passed=passed,
-        is_trimmed=is_trimmed(choice.sources[0]),
+        is_trimmed=is_backlog_only,
+        spared_upto=max(cursor.low, cursor.thinned_after)
+        if is_history_kept and not is_backlog_only
+        else (0, 0),
         created_ns=created_ns,
         compression=settings.compression,
         elapsed_ns=last.elapsed_ns if last is not None else elapsed_ns,

@@ -25,9 +25,10 @@ from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.resettable_counters import CounterBlock
 from gateway.pipeline.flow.uplink import ChecksLayouts, CompiledUplink
 from gateway.pipeline.flow.virtual_plan import VirtualPlan
+from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.plan.bridges import compile_bridges
 from gateway.pipeline.plan.expressions import Expressions, compile_expressions
-from gateway.pipeline.plan.history_rule import history_streams
+from gateway.pipeline.plan.history_rule import history_copies, history_streams
 from gateway.pipeline.plan.loops import check_loops
 from gateway.pipeline.plan.notes import note_layouts
 from gateway.pipeline.plan.partial_layouts import partial_layouts
@@ -77,6 +78,7 @@ class Compiled(msgspec.Struct):
     files: tuple[str, ...]  # digests of the files that links, callers and services name
     shown: tuple[Layout, ...]  # `layouts` with the current labels and attributes
     history: tuple[Stream, ...]  # streams recorded only for history
+    history_copies: Copies
     writables: Mapping[str, Writable]
     notes: tuple[Layout, ...] = ()  # layouts for server notes and feature events
     tallies: tuple[CounterBlock, ...] = ()
@@ -219,6 +221,7 @@ def compile_site(
         files=files,
         shown=tuple(current_layouts),
         history=tuple(history_streams(site, layouts, notes, windows)),
+        history_copies=history_copies(site, layouts),
         writables=Writables(site, layouts),
         notes=notes,
         tallies=counter_blocks,

@@ -1,5 +1,7 @@
-"""Selects the points recorded only for history: matched points that no publish rule
-records in enough detail.
+"""Decides from which stream the history takes each point.
+
+It uses a publish rule's stream if that has at least the detail of the history's `report`, and otherwise its
+own. The values of all other streams are copies, which the history ignores.
 """
 
 from __future__ import annotations
@@ -10,14 +12,14 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from gateway.config.journal import HistorySection
-from gateway.config.publish import Publish
 from gateway.config.server_events import event_point
 from gateway.config.site import Site
 from gateway.config.slow_lines import SlowReport
 from gateway.core.point import Layout, Priority
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
-from gateway.pipeline.plan.subscriptions import LANES, as_tuple, by_lane, rule_subscription
+from gateway.pipeline.journal.copies import Copies
+from gateway.pipeline.plan.subscriptions import LANES, Subscription, as_tuple, by_lane, subscriptions_of
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match
 
@@ -108,12 +110,12 @@ def recorded_columns(site: Site, history: HistorySection, layouts: Iterable[Layo
     of_history = dict(indexed.select(Match(tuple(history.match))))
     of_rules: dict[Layout, list[tuple[int, ...]]] = {}
     selections = {
-        (rule.model.match, tuple(rule.model.where.items())): rule
-        for rule in site.publish
-        if covers_history(rule.model, history)
+        (subscription.rule.model.match, tuple(subscription.rule.model.where.items())): subscription
+        for subscription in subscriptions_of(site)
+        if subscription.rule is not None and covers_history(subscription, history)
     }
-    for rule in selections.values():
-        for layout, columns in rule_subscription(rule).select(indexed):
+    for subscription in selections.values():
+        for layout, columns in subscription.select(indexed):
             of_rules.setdefault(layout, []).append(as_tuple(columns))
     published: dict[Layout, tuple[int, ...]] = {}
     history_only: dict[Layout, tuple[int, ...]] = {}
@@ -144,9 +146,30 @@ def journaled_columns(site: Site, layouts: Iterable[Layout]) -> dict[Layout, tup
     }
 
 
-def covers_history(rule: Publish, history: HistorySection) -> bool:
-    """Return whether a publish rule records every value of a point that history would record."""
-    rule_report, history_report = rule.report, history.report
+def history_copies(site: Site, layouts: Iterable[Layout]) -> Copies:
+    """Return the columns that the history records, in the streams that it does not rely on."""
+    history = site.journal.history
+    if history is None:
+        return {}
+    others = [other for other in subscriptions_of(site) if not covers_history(other, history)]
+    if not others:
+        return {}
+    indexed = IndexedLayouts.of(layouts)
+    matched = {layout: as_tuple(columns) for layout, columns in indexed.select(Match(tuple(history.match)))}
+    shared = {columns: frozenset(columns) for columns in set(matched.values())}
+    return {
+        (subscription.name, layout): shared[matched[layout]]
+        for subscription in others
+        for layout, _ in subscription.select(indexed)
+        if layout in matched
+    }
+
+
+def covers_history(subscription: Subscription, history: HistorySection) -> bool:
+    """Return whether a subscription always records its points in at least the detail of the history."""
+    if subscription.rule is None:
+        return False
+    rule, rule_report, history_report = subscription.rule.model, subscription.report, history.report
     if rule.buffer.full == "thin":
         return False  # the backlog may be thinned
     if rule.buffer.durability == "spill":
@@ -156,8 +179,6 @@ def covers_history(rule: Publish, history: HistorySection) -> bool:
     slow_min_ns = rule.on_slow_line.min_ns if isinstance(rule.on_slow_line, SlowReport) else None
     if max(rule_report.min_ns, slow_min_ns or 0) > history_report.min_ns:
         return False
-    if rule_report.on == "scan":
-        return True
-    if history_report.on == "scan":
-        return False
-    return not history_report.heartbeat_ns or 0 < rule_report.heartbeat_ns <= history_report.heartbeat_ns
+    if history_report.heartbeat_ns and not 0 < rule_report.heartbeat_ns <= history_report.heartbeat_ns:
+        return False  # also with `on: scan`, which repeats nothing for a device that reports only changes
+    return rule_report.on == "scan" or history_report.on == "change"

@@ -6,44 +6,18 @@ import contextlib
 import random
 from collections import Counter
 
-import msgspec
 import pytest
 
 from gateway.disk.block import Compression
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.losses import LossCause
-from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import Crash, FaultyFileSystem
-from tests.pipeline.journal.support import DAY_NS, SECOND_NS, Bench, N, numbers, rewritten
+from tests.pipeline.journal.backlog_rig import SETTINGS, Run
+from tests.pipeline.journal.support import DAY_NS, SECOND_NS, N, numbers, rewritten
 from tests.seeds import seeds
 
-SETTINGS = JournalSettings(segment_bytes=4000, mark_ms=1000)
 SHORT_HISTORY = HistoryLimits(keep_ns=60 * SECOND_NS, max_bytes=1 << 30)
-
-
-class Run(Bench):
-    """A bench that collects its losses."""
-
-    def __init__(self, disk=None, *, history=None, **settings):
-        super().__init__(disk or FaultyFileSystem(), settings=msgspec.structs.replace(SETTINGS, **settings))
-        self.losses = []
-        self.journal.report_losses(self.losses.append)
-        if history is not None:
-            self.journal.compact_history(history, is_allowed=lambda: True)
-
-    def tick(self, seconds=10):
-        self.clock.now_ns += seconds * SECOND_NS
-        self.journal.maintain()
-        for _ in range(3):
-            self.journal.commit()
-
-    def lost(self, name):
-        return sum(loss.records for loss in self.losses if loss.cursor == name)
-
-    @property
-    def stats(self):
-        return self.journal.stats().lanes[0]
 
 
 @pytest.mark.parametrize("full", OverflowPolicy)

@@ -205,7 +205,7 @@ def test_a_lasting_shortage_restores_the_reserve() -> None:
     assert bench.history.gave_way_segments == 0
     bench.clock.now_ns += 60 * SECOND_NS
     bench.run_for(1)
-    assert disk.room > 2900
+    assert bench.history.gave_way_segments == 1
 
 
 def test_thinning_spares_delivered_history_and_counts_removed_values() -> None:

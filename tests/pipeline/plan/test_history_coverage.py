@@ -42,6 +42,7 @@ def compile_rule(directory: Path, history: str, rule: str) -> Compiled:
         ("", "report: {on: bend}", {"force", "door"}),
         ("", "on_slow_line: {min: 1m}", {"force", "door"}),
         ("report: {min: 1m}", "on_slow_line: {min: 1m}", set()),
+        ("report: {heartbeat: 1m}", "report: {on: scan}", {"force", "door"}),
         ("", "on_slow_line: wait", set()),
         ("", "on_slow_line: {compress: true}", set()),
     ],

@@ -85,9 +85,11 @@ class Transposition:
             return
         digest, size, version = layout
         try:
-            batch = codec.decode_stored_batch(entry.body)
+            batch = codec.decode_history(entry.body)
         except (msgspec.DecodeError, ValueError) as error:
             self._unreadable(entry, segment, f"cannot decode the record: {error}")
+            return
+        if batch is None:
             return
         slab = self._slabs.get(digest)
         if slab is None:
