@@ -56,6 +56,7 @@ def _case(compiled: Compiled, costs: list[LinkCost], card: StorageMedium, share:
                 "buffer_bytes": stream.buffer_bytes,
                 "bytes_per_day": round(stream.bytes_per_day),
                 "lasts_s": stream.lasts_s,
+                "outage_bytes_per_day": round(stream.outage_bytes_per_day),
             }
             for stream in disk.streams
         ],

@@ -59,7 +59,8 @@ def print_wear(
     console.print_table(_table(worst, usual, share_label))
     _print_note(
         console,
-        "lasts: how long values are kept while the uplink is down: until the buffer or its lane is full, or "
+        "lasts: how long values are kept while all uplinks are down: until the rule's own values fill its "
+        "buffer or its share of the journal, or "
         f"(*) as long as `keep`. all: every value changes in each scan; {share_label}: this share of the "
         f"values changes (--share). Deadbands are not considered.{_spill_note(worst)}",
     )
@@ -76,6 +77,12 @@ def print_wear(
     if worst.compaction_bytes_per_day:
         written = _estimated_size(worst.compaction_bytes_per_day)
         _print_note(console, f"The disk writes include up to {written} per day for compacting the history.")
+    if outage_bytes := sum(stream.outage_bytes_per_day for stream in worst.streams):
+        _print_note(
+            console,
+            f"An outage adds about {_estimated_size(outage_bytes)} of disk writes per day, to copy waiting "
+            "values out of files that are otherwise no longer needed.",
+        )
     _print_note(
         console,
         f"There are {worst.commits_per_s:.3g} commits per second, and each rewrites a page of {PAGE_BYTES} "

@@ -149,12 +149,15 @@ class Buffer(Model):
         "7d",
         validate_default=True,
         alias="keep",
-        description="Maximum time that undelivered values are kept. Time without power does not count.",
+        description="Maximum time that undelivered values are kept. Only running time counts.",
     )
     # Limit (Journal): Undelivered values of one buffer.
     # Beyond: Depends on `full`. By default, the oldest values are dropped and counted.
     max_bytes: Annotated[int, Size("1MB")] = Field(
-        "1GB", validate_default=True, alias="max", description="Maximum disk space for undelivered values."
+        "1GB",
+        validate_default=True,
+        alias="max",
+        description="Maximum size on disk of this buffer's own undelivered values.",
     )
     alarms: AlarmBuffer = Field(
         default_factory=defaults(AlarmBuffer), description="Separate limits for alarms."

@@ -5,6 +5,7 @@ Record sizes are measured by running the journal's codec and compression on synt
 
 from __future__ import annotations
 
+import math
 import random
 from typing import Final
 
@@ -17,6 +18,7 @@ from gateway.disk.block import Compression, Packer
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.codec import CursorsRecord, RecordType, SavedCursor
+from gateway.pipeline.journal.held_segments import CARRIED_SHARE_MAX, GAIN_SHARE_MIN, MERGED_SHARE
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.costs import LinkCost
 from gateway.pipeline.plan.history_rule import history_streams
@@ -56,6 +58,7 @@ class StreamCost(msgspec.Struct, frozen=True, kw_only=True):
     buffer_bytes: int
     keep_ns: int
     lasts_s: float | None  # time until the size or age limit is reached; None if nothing is recorded
+    outage_bytes_per_day: float = 0.0  # additional writes while only this stream is waiting
 
     @property
     def bytes_per_day(self) -> float:
@@ -80,8 +83,69 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
 
     `share` is the fraction of values that change per scan, from 0 to 1 (worst case).
     """
-    site, layouts = compiled.site, compiled.layouts
+    site = compiled.site
     periods_ns = periods_of(compiled, costs)
+    streams = _streams(compiled)
+    stream_costs: list[StreamCost] = []
+    commits = grows = pages = uncompressed = packed = compaction = 0.0
+    is_compacted = site.journal.history is not None and site.journal.history.compact
+    for lane in (*LANES, Priority.SPILLED):
+        lane_streams = [entry for entry in streams if entry[1].lane is lane and entry[1].columns]
+        by_stream = [list(flows_of(stream, periods_ns, share)) for _name, stream, *_ in lane_streams]
+        flows = [flow for stream_flows in by_stream for flow in stream_flows]
+        estimate = _Lane(site, flows)
+        if lane is not Priority.SPILLED:  # the spilled lane is written only while the uplink lags
+            commits += estimate.commits_per_s
+            grows += estimate.bytes_per_s
+            pages += estimate.bytes_per_s + estimate.commits_per_s * PAGE_BYTES
+        compacted_per_s = (
+            _compacted_bytes_per_s(flows) if is_compacted and lane is not Priority.SPILLED else 0.0
+        )
+        compaction += compacted_per_s * COMPACTION_PASSES
+        uncompressed += estimate.uncompressed_per_s
+        packed += estimate.records_per_s_bytes
+        backlogs = [
+            (estimate.byte_rate(stream), min(limit, estimate.byte_rate(stream) * max_age_ns / 1e9))
+            for name, stream, limit, max_age_ns in lane_streams
+            if name != "history"
+        ]
+        shared_s = _lane_full_s(backlogs, lane_bytes(site, lane))
+        level = _fair_share([size for _, size in backlogs], lane_bytes(site, lane))
+        for (name, stream, limit, max_age_ns), stream_flows in zip(lane_streams, by_stream, strict=True):
+            records = sum(flow.per_s for flow in stream_flows)
+            size = estimate.byte_rate(stream)
+            if name == "history":
+                stored_per_s, outage = compacted_per_s or estimate.records_per_s_bytes, 0.0
+                fills_s = limit / stored_per_s if stored_per_s else None
+            else:
+                fills_s = min(limit / size, max(shared_s, level / size)) if size else None
+                outage = rewritten_bytes(size, estimate.bytes_per_s, is_compacted=is_compacted)
+            stream_costs.append(
+                StreamCost(
+                    name=name,
+                    lane=lane,
+                    records_per_s=records,
+                    record_bytes=size / records if records else 0.0,
+                    buffer_bytes=limit,
+                    keep_ns=max_age_ns,
+                    lasts_s=None if fills_s is None else min(fills_s, max_age_ns / 1e9),
+                    outage_bytes_per_day=outage * DAY_S,
+                )
+            )
+    return Wear(
+        share=share,
+        streams=tuple(stream_costs),
+        commits_per_s=commits,
+        packed=packed / uncompressed if uncompressed else 1.0,
+        bytes_per_day=grows * DAY_S,
+        disk_bytes_per_day=(pages + compaction) * DAY_S,
+        compaction_bytes_per_day=compaction * DAY_S,
+    )
+
+
+def _streams(compiled: Compiled) -> list[tuple[str, Stream, int, int]]:
+    """Return each stream with its label, its size limit and its age limit."""
+    site, layouts = compiled.site, compiled.layouts
     streams: list[tuple[str, Stream, int, int]] = []
     indexed = IndexedLayouts(layouts)
     for subscription in subscriptions_of(site):
@@ -109,49 +173,31 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
         streams.append(
             ("history", stream, min(history.max_bytes, lane_bytes(site, stream.lane)), history.keep_ns)
         )
-    stream_costs: list[StreamCost] = []
-    commits = grows = pages = uncompressed = packed = compaction = 0.0
-    is_compacted = site.journal.history is not None and site.journal.history.compact
-    for lane in (*LANES, Priority.SPILLED):
-        lane_streams = [entry for entry in streams if entry[1].lane is lane and entry[1].columns]
-        by_stream = [list(flows_of(stream, periods_ns, share)) for _name, stream, *_ in lane_streams]
-        flows = [flow for stream_flows in by_stream for flow in stream_flows]
-        estimate = _Lane(site, flows)
-        if lane is not Priority.SPILLED:  # the spilled lane is written only while the uplink lags
-            commits += estimate.commits_per_s
-            grows += estimate.bytes_per_s
-            pages += estimate.bytes_per_s + estimate.commits_per_s * PAGE_BYTES
-        compacted_per_s = (
-            _compacted_bytes_per_s(flows) if is_compacted and lane is not Priority.SPILLED else 0.0
-        )
-        compaction += compacted_per_s * COMPACTION_PASSES
-        uncompressed += estimate.uncompressed_per_s
-        packed += estimate.records_per_s_bytes
-        for (name, stream, limit, max_age_ns), stream_flows in zip(lane_streams, by_stream, strict=True):
-            records = sum(flow.per_s for flow in stream_flows)
-            size = estimate.byte_rate(stream)
-            stored_per_s = (name == "history" and compacted_per_s) or estimate.records_per_s_bytes
-            fills_s = limit / stored_per_s if stored_per_s else None
-            stream_costs.append(
-                StreamCost(
-                    name=name,
-                    lane=lane,
-                    records_per_s=records,
-                    record_bytes=size / records if records else 0.0,
-                    buffer_bytes=limit,
-                    keep_ns=max_age_ns,
-                    lasts_s=None if fills_s is None else min(fills_s, max_age_ns / 1e9),
-                )
-            )
-    return Wear(
-        share=share,
-        streams=tuple(stream_costs),
-        commits_per_s=commits,
-        packed=packed / uncompressed if uncompressed else 1.0,
-        bytes_per_day=grows * DAY_S,
-        disk_bytes_per_day=(pages + compaction) * DAY_S,
-        compaction_bytes_per_day=compaction * DAY_S,
-    )
+    return streams
+
+
+def rewritten_bytes(own_bytes: float, total_bytes: float, *, is_compacted: bool) -> float:
+    """Return the most that is written again to keep a backlog of `own_bytes` among a lane's `total_bytes`."""
+    if not 0 < own_bytes <= total_bytes * (1 - GAIN_SHARE_MIN):
+        return 0.0
+    is_carried = is_compacted and own_bytes <= total_bytes * CARRIED_SHARE_MAX
+    return own_bytes * (1 + COMPACTION_PASSES * is_carried) + total_bytes * MERGED_SHARE
+
+
+def _lane_full_s(backlogs: list[tuple[float, float]], limit: float) -> float:
+    """Return when backlogs, each given as its byte rate and final size, together reach `limit`."""
+    growing = sorted((size / rate, rate, size) for rate, size in backlogs if rate)
+    total_rate = sum(rate for _, rate, _ in growing)
+    for full_s, rate, size in growing:
+        if total_rate * full_s > limit:
+            return limit / total_rate
+        limit, total_rate = limit - size, total_rate - rate
+    return math.inf
+
+
+def _fair_share(sizes: list[float], limit: float) -> float:
+    """Return the size up to which a backlog loses nothing in a full lane, because larger ones give way."""
+    return _lane_full_s([(1.0, size) for size in sizes], limit)
 
 
 def _compacted_bytes_per_s(flows: list[Flow]) -> float:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 from pathlib import Path
 from typing import Any
@@ -21,7 +22,8 @@ from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.costs import link_costs
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.wear import DAY_S, Wear, wear
+from gateway.pipeline.plan.wear import DAY_S, Wear, rewritten_bytes, wear
+from tests.pipeline.journal.backlog_rig import Run
 from tests.pipeline.journal.support import ManualClock
 from tests.pipeline.plan.site_rig import TAGS, config
 
@@ -93,6 +95,38 @@ def test_buffer_duration_is_limited_by_size_or_by_age(tmp_path: Path) -> None:
     assert cost(tmp_path, buffer={"max": "10MB", "keep": "1h"}).streams[0].lasts_s == 3600
     within = cost(tmp_path, journal={"max": "10MB"}, buffer={"keep": "365d"}).streams[0]
     assert within.buffer_bytes == 8_750_000, "an eighth is for alarms"
+
+
+def test_a_small_rule_lasts_as_long_as_its_own_values_fit(tmp_path: Path) -> None:
+    changes = {"match": "*/t0", "report": {"min": "10s"}, "buffer": {"max": "1MB", "keep": "365d"}}
+    small, _history = cost(tmp_path, journal={"history": {}}, **changes).streams
+    assert small.lasts_s == pytest.approx(1e6 / (small.bytes_per_day / DAY_S))
+    assert small.outage_bytes_per_day > small.bytes_per_day
+    assert "An outage adds about" in plan(tmp_path)
+
+
+def test_rules_share_a_journal_that_is_smaller_than_their_buffers(tmp_path: Path) -> None:
+    (alone,) = cost(tmp_path, journal={"max": "10MB"}).streams
+    site = json.loads((tmp_path / "gateway.yaml").read_text())
+    site["publish"].append({"uplink": "broker", "topic": "copy/{device}"})
+    (tmp_path / "gateway.yaml").write_text(json.dumps(site))
+    compiled = compile_site(load(tmp_path, kinds()))
+    for stream in wear(compiled, link_costs(compiled), share=1.0).streams:
+        assert stream.lasts_s == pytest.approx(alone.lasts_s / 2, rel=0.02)
+
+
+@pytest.mark.parametrize("percent", [1, 10, 40, 70])
+def test_estimated_rewrites_match_a_real_outage(percent: int) -> None:
+    run = Run(segment_bytes=30_000)
+    cursor = run.cursor()
+    for _ in range(100):
+        run.put(percent)
+        run.put(100 - percent, stream="b")
+        run.tick()
+    rewritten = run.journal._lanes[Priority.NORMAL].trimming.written_bytes
+    total = run.stats.written_bytes - rewritten
+    estimate = rewritten_bytes(cursor.lag_bytes, total, is_compacted=False)
+    assert estimate / 2 <= rewritten <= estimate
 
 
 def test_continuous_scan_rate_follows_from_the_request_time(tmp_path: Path) -> None:
