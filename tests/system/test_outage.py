@@ -139,7 +139,7 @@ def test_a_full_buffer_drops_the_oldest_and_counts_them(
         gateway.await_connected()
         seldom = PahoListener(broker.port, "seldom/#", name="seldom")
         background.at_end.append(seldom.close)
-        seldom.wait_for(lambda message: message.json["v"] == 7, "the one change of a tag, which was dropped")
+        seldom.wait_for(lambda message: message.json["v"] == 7, "the one change of a tag, in its own buffer")
         plant.stop()
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go", within_s=30)
         dropped = gateway.uplink()["dropped_total"]

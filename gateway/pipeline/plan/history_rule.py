@@ -6,7 +6,7 @@ own. The values of all other streams are copies, which the history ignores.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -19,6 +19,7 @@ from gateway.core.point import Layout, Priority
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
 from gateway.pipeline.journal.copies import Copies
+from gateway.pipeline.plan.presentation import with_current_labels
 from gateway.pipeline.plan.subscriptions import LANES, Subscription, as_tuple, by_lane, subscriptions_of
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match
@@ -116,7 +117,7 @@ def recorded_columns(site: Site, history: HistorySection, layouts: Iterable[Layo
     }
     for subscription in selections.values():
         for layout, columns in subscription.select(indexed):
-            of_rules.setdefault(layout, []).append(as_tuple(columns))
+            of_rules.setdefault(layout, []).append(_still_selected(site, subscription, layout, columns))
     published: dict[Layout, tuple[int, ...]] = {}
     history_only: dict[Layout, tuple[int, ...]] = {}
     for layout in indexed:
@@ -130,6 +131,19 @@ def recorded_columns(site: Site, history: HistorySection, layouts: Iterable[Layo
         published[layout] = tuple(column for column in matched if column in covered)
         history_only[layout] = tuple(column for column in matched if column not in covered)
     return RecordedColumns(published, history_only)
+
+
+def _still_selected(
+    site: Site, subscription: Subscription, layout: Layout, columns: Sequence[int]
+) -> tuple[int, ...]:
+    """Return those of `columns` that a rule also selects by their current attributes.
+
+    A link that keeps running across a reload keeps its layouts, which have the previous attributes.
+    """
+    has_where = subscription.match is not None and subscription.match.conditions
+    if not has_where or (current := with_current_labels(layout, site)) is layout:
+        return as_tuple(columns)
+    return tuple(sorted(set(columns).intersection(subscription.columns(current))))
 
 
 def journaled_columns(site: Site, layouts: Iterable[Layout]) -> dict[Layout, tuple[int, ...]]:

@@ -8,7 +8,7 @@ import pytest
 
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import Compiled, compile_site
-from gateway.pipeline.plan.history_rule import recorded_each_scan
+from gateway.pipeline.plan.history_rule import history_streams, recorded_each_scan
 from gateway.pipeline.plan.kinds import kinds
 
 SITE = """
@@ -73,3 +73,11 @@ def test_windows_count_from_the_journal_only_if_it_has_every_reading(
     compiled = compile_rule(tmp_path, history, rule)
     [layout] = compiled.layouts
     assert len(recorded_each_scan(compiled.site, {layout: (0, 1)})[layout]) == count
+
+
+def test_history_records_a_tag_that_a_reload_moves_out_of_a_rule(tmp_path: Path) -> None:
+    [running] = compile_rule(tmp_path, "", "where: {group: [process, safety]}").layouts
+    path = tmp_path / "gateway.yaml"
+    path.write_text(path.read_text().replace("{group: process}", "{group: spare}"))
+    [stream] = history_streams(load(tmp_path, kinds()), [running])
+    assert [running.points[column].tag for column in stream.columns[running]] == ["force"]
