@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import secrets
 from typing import Final
 
 from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap, aes_key_wrap
 
 from drivers.dnp3.wire.authentication import Cipher
+from gateway.aio.environment import current_environment
 
 
 def _unwrap(key: bytes, data: bytes) -> bytes:
@@ -17,4 +17,8 @@ def _unwrap(key: bytes, data: bytes) -> bytes:
         return b""
 
 
-CIPHER: Final = Cipher(aes_key_wrap, _unwrap, secrets.token_bytes)
+def _random_bytes(size: int) -> bytes:
+    return current_environment().random_bytes(size)
+
+
+CIPHER: Final = Cipher(aes_key_wrap, _unwrap, _random_bytes)

@@ -166,7 +166,7 @@ class Dnp3Server:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._check_clock())
-                for freezer in {master.freezer for master in self.masters.values()}:
+                for freezer in dict.fromkeys(master.freezer for master in self.masters.values()):
                     group.create_task(freezer.run())
                 if self.listener is not None:
                     group.create_task(self.listener.serve())

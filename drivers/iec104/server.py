@@ -34,6 +34,7 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkReport
 from gateway.core.frames import FrameLog
+from gateway.core.ordered_set import OrderedSet
 from gateway.core.point import Layout
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
@@ -104,7 +105,7 @@ class Iec104Server:
             for name, networks in groups.items()
         ]
         self.feeds: Final[Mapping[str, DeliveryQueue]] = {group.name: group.feed for group in self.groups}
-        self.clients: Final[set[Client]] = set()
+        self.clients: Final[OrderedSet[Client]] = OrderedSet()
         self.points: Final = sum(station.point_count for station in plant.stations.values())
         self.requests = 0
         self.listener: Final = listener(self._accept)

@@ -8,6 +8,7 @@ from typing import Final, TypeAlias
 
 from drivers.modbus.wire.client import Event, Lost
 from gateway.core.bounded import Bound, Level
+from gateway.core.ordered_set import OrderedSet
 
 URGENT_MAX: Final = 256  # maximum number of queued command requests; more are rejected
 
@@ -36,7 +37,7 @@ class CommandRequests:
 
     def __init__(self) -> None:
         self.waiting: deque[Request] = deque()
-        self._pending: set[Request] = set()  # all unanswered requests, queued or sent
+        self._pending: OrderedSet[Request] = OrderedSet()  # all unanswered requests, queued or sent
         self._rejected = 0
 
     def __bool__(self) -> bool:

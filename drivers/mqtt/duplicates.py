@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import struct
+from contextlib import closing
 from pathlib import Path
 from typing import Final, TypeAlias
 from zlib import crc32
@@ -208,9 +209,10 @@ def _write_file(path: Path, stored: dict[int, bytes] | None, records: list[bytes
 
     Appended records are not synchronised: losing them in a power cut can only cause duplicates.
     """
+    filesystem = current_environment().filesystem
     if stored is None:
-        with path.open("ab") as file:
-            file.write(b"".join(records))
+        with closing(filesystem.open(path) if path.exists() else filesystem.create(path)) as file:
+            file.append(b"".join(records))
         return
     kept = [
         _RECORD.pack(key, ids[start : start + ID_BYTES], _STORED)
@@ -218,4 +220,4 @@ def _write_file(path: Path, stored: dict[int, bytes] | None, records: list[bytes
         for start in range(0, len(ids), ID_BYTES)
     ]
     path.parent.mkdir(parents=True, exist_ok=True)
-    replace_file(current_environment().filesystem, path, b"".join(kept + records))
+    replace_file(filesystem, path, b"".join(kept + records))

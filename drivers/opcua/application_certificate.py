@@ -12,6 +12,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from gateway.aio.environment import current_environment
+
 VALID_YEARS: Final = 20
 EARLIEST_DATE: Final = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 """The earliest creation date assumed for a certificate, because a machine without a clock battery may boot in
@@ -55,7 +57,7 @@ def make_certificate(
         .subject_name(name)
         .issuer_name(name)
         .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
+        .serial_number(int.from_bytes(current_environment().random_bytes(20)) >> 1)  # RFC 5280, 4.1.2.2
         .not_valid_before(valid_from)
         .not_valid_after(valid_from + datetime.timedelta(days=365.25 * years))
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)

@@ -121,7 +121,7 @@ class CertificateFolder:
     ) -> None:
         for name in ("own", "trusted", "issuers", "rejected"):
             (self.folder / name).mkdir(parents=True, exist_ok=True)
-        key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
+        key = current_environment().rsa_key()
         certificate = make_certificate(key, application_uri, list(hosts), now_ns)
         pem = key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()

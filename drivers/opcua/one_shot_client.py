@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import secrets
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any, Final, NamedTuple
@@ -17,6 +16,7 @@ from drivers.opcua.security_policies import NONCE_SIZE, NONE_URI, POLICIES
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import name_of
+from gateway.aio.environment import current_environment
 from gateway.aio.pump import explain
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
@@ -105,7 +105,7 @@ async def connect(
     except OSError as error:
         raise LinkError(f"{url}: {explain(error)}") from error
     try:
-        channel = ClientChannel(url, security, secrets.token_bytes)
+        channel = ClientChannel(url, security, current_environment().random_bytes)
         client = OneShotClient(channel, reader, writer, clock=clock, within_s=within_s)
         await client.exchange(channel.hello())
         await client.exchange(channel.open())
@@ -162,7 +162,7 @@ async def open_session(
             ),
             endpoint_url=url,
             session_name="gateway probe",
-            client_nonce=secrets.token_bytes(NONCE_SIZE),
+            client_nonce=current_environment().random_bytes(NONCE_SIZE),
             client_certificate=identity.certificate if identity else None,
             requested_session_timeout=60_000.0,
         )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable, Sequence
 from importlib.metadata import PackageNotFoundError, version
 from typing import Final, Protocol, runtime_checkable
@@ -38,6 +37,7 @@ from drivers.opcua.subscriptions.sources import Sources
 from drivers.opcua.subscriptions.subscribing import SubscriptionServices
 from drivers.opcua.wire.standard_ids import SERVER
 from drivers.opcua.writing import RejectionCallback, WriteService
+from gateway.aio.environment import current_environment
 from gateway.core.alarms import Alarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -132,7 +132,7 @@ class PointServices:
             self.space, launch=launch, flush_events=self.recorder.flush
         )
         self.events: Final = EventHub(
-            clock, server=application_uri, random=secrets.token_bytes, recorder=self.recorder
+            clock, server=application_uri, random=current_environment().random_bytes, recorder=self.recorder
         )
         self.subscribing: Final = SubscriptionServices(
             Sources(self.reading, clock),

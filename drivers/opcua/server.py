@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import secrets
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -27,6 +26,7 @@ from drivers.opcua.sessions import SESSIONS_MAX, ServerSession, Sessions
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.status_codes import StatusCode, name_of
 from gateway.aio.deadline_timer import DeadlineTimer
+from gateway.aio.environment import current_environment
 from gateway.aio.link_report import server_report
 from gateway.aio.listener import Connection, Listener
 from gateway.aio.threads import Worker
@@ -39,6 +39,7 @@ from gateway.core.driver import CompiledServer, LinkReport, PastValues
 from gateway.core.errors import ConfigError
 from gateway.core.frames import FrameLog
 from gateway.core.fullness import TableLoad, with_tables
+from gateway.core.ordered_set import OrderedSet
 from gateway.core.ports import ServerEventLog
 from gateway.core.tasks import Launch
 from gateway.core.written_values import WrittenValues
@@ -116,7 +117,7 @@ class OpcUaServer:
         self.services: Final[dict[type[Structure], Service]] = {}
         for service_set in point_services.sets:
             self.services.update(service_set.services)
-        self.clients: Final[set[ClientConnection]] = set()
+        self.clients: Final[OrderedSet[ClientConnection]] = OrderedSet()
         self.requests = 0
         self.frames: Final = FrameLog(describe_message)  # the messages of all clients, unencrypted
         self.endpoints: Endpoints  # this and `sessions` are set when the server starts
@@ -148,7 +149,7 @@ class OpcUaServer:
         self._users: Users
         # Start at a random ID, so that a channel from the previous run is not mistaken for a new one (Part 6,
         # 6.7.2.2).
-        self._channel_id = secrets.randbits(30)
+        self._channel_id = current_environment().salt() >> 2
 
     # Interface for the gateway
 
@@ -288,7 +289,7 @@ class OpcUaServer:
         self.sessions = Sessions(
             self.endpoints,
             self._users,
-            random=secrets.token_bytes,
+            random=current_environment().random_bytes,
             closed=self._on_session_closed,
             subscribers=self._point_services.subscribers,
             sessions_max=self._sessions_max,
@@ -325,7 +326,7 @@ class OpcUaServer:
         channel = ServerChannel(
             channel_id=self._channel_id,
             security=self.endpoints,
-            random=secrets.token_bytes,
+            random=current_environment().random_bytes,
             wall_ns=self.clock.wall_ns,
             message_size_max=self._message_size_max,
         )

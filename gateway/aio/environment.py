@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from socket import socket
     from sqlite3 import Connection
 
+    from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
+
     from gateway.core.clock import Clock
     from gateway.disk.writer_thread import WriterThread
 
@@ -134,6 +136,12 @@ class Environment:
     def salt(self) -> int:
         """Return 32 random bits, such as the salt of a new log segment."""
         return int.from_bytes(self.random_bytes(4))
+
+    def rsa_key(self) -> RSAPrivateKey:
+        """Generate a key of 2048 bits. Blocks."""
+        from cryptography.hazmat.primitives.asymmetric import rsa
+
+        return rsa.generate_private_key(public_exponent=65537, key_size=2048)
 
     def open_database(self, path: Path, tables: str) -> Connection:
         """Open an SQLite database whose commits are durable, like `gateway.disk.database.open_database`."""

@@ -7,11 +7,11 @@ import contextlib
 import logging
 import socket
 import ssl
-import time
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Final, cast
 
+from gateway.aio.environment import current_environment
 from gateway.aio.listener import (
     EXHAUSTED_WAIT_S,
     HANDSHAKE_S,
@@ -100,6 +100,7 @@ class IncomingOpener:
         self._server_socket: socket.socket | None = (
             None  # the listening socket, kept open between connections
         )
+        self._monotonic_ns: Final = current_environment().clock.monotonic_ns
         self._tasks: Final[set[asyncio.Task[None]]] = set()
         self._table: Final = ConnectionTable[_WaitingConnection](WAITING_MAX)
         self._ready: Final[list[_WaitingConnection]] = []  # past the handshake, oldest first
@@ -185,7 +186,7 @@ class IncomingOpener:
             return
         waiting = _WaitingConnection(sock, host, self._update)
         # all are idle, so this is never rejected
-        evicted = self._table.admit(waiting, host, time.monotonic_ns()).evicted
+        evicted = self._table.admit(waiting, host, self._monotonic_ns()).evicted
         if evicted is not None:
             self._remove(evicted)
             evicted.abort()
@@ -212,7 +213,7 @@ class IncomingOpener:
 
     def _update(self, waiting: _WaitingConnection) -> None:
         if not waiting.is_lost:
-            self._table.update(waiting, Phase.IDLE, time.monotonic_ns())
+            self._table.update(waiting, Phase.IDLE, self._monotonic_ns())
         elif waiting.transport is not None:  # `_handshake` reports a failed handshake
             self._remove(waiting)
 
@@ -250,12 +251,12 @@ class IncomingOpener:
         self._current = self._probation = None
 
     def _log_eviction(self, host: str, reason: str) -> None:
-        if self._peer_log.is_due(host, reason, time.monotonic_ns()):
+        if self._peer_log.is_due(host, reason, self._monotonic_ns()):
             facts = {"address": self.address, "peer": host, "reason": reason}
             _log.warning("connection closed to free a slot (logged once per peer)", extra=facts)
 
     def _reject(self, host: str, rejection: RejectionReason, detail: str = "") -> None:
         self.refused += 1
-        if self._peer_log.is_due(host, rejection, time.monotonic_ns()):
+        if self._peer_log.is_due(host, rejection, self._monotonic_ns()):
             facts = {"address": self.address, "peer": host} | ({"reason": detail} if detail else {})
             _log.warning(f"connection rejected: {rejection.value} (logged once per peer)", extra=facts)

@@ -41,6 +41,7 @@ from gateway.core.client_log import ClientLog
 from gateway.core.clock import Clock
 from gateway.core.components import ListenerLoad
 from gateway.core.errors import InvariantError
+from gateway.core.ordered_set import OrderedSet
 from gateway.core.peer_log import PeerLog
 
 _log = logging.getLogger("gateway.listener")
@@ -119,7 +120,7 @@ class Listener:
                 f"listener {name}: a TLS context is required with {Medium.TLS}, and not allowed otherwise"
             )
         self.name: Final = name
-        self.connections: Final[set[Connection]] = set()
+        self.connections: Final[OrderedSet[Connection]] = OrderedSet()
         self.refused: Final = dict.fromkeys(RejectionReason, 0)
         self.accepted = 0
         self.idle = 0  # number of connections closed by the idle timeout

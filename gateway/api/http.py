@@ -16,6 +16,7 @@ from gateway.api.v1_router import V1Router
 from gateway.core.admission import ConnectionTable
 from gateway.core.bounded import Bound, Level
 from gateway.core.components import ListenerLoad
+from gateway.core.ordered_set import OrderedSet
 
 _log = logging.getLogger("gateway.api")
 
@@ -46,10 +47,10 @@ class HttpServer:
         self._control_path: Final = control
         self._control: asyncio.Server | None = None
         self._server: asyncio.Server | None = None
-        self._connections: Final[set[HttpConnection]] = set()
+        self._connections: Final[OrderedSet[HttpConnection]] = OrderedSet()
         self._table: Final = _build_connection_table(self._connections)
         # Counted separately, so that network clients cannot use up the control socket's connection slots.
-        self._control_connections: Final[set[HttpConnection]] = set()
+        self._control_connections: Final[OrderedSet[HttpConnection]] = OrderedSet()
         self._control_table: Final = _build_connection_table(self._control_connections)
 
     @property
@@ -130,7 +131,7 @@ class HttpServer:
         )
 
 
-def _build_connection_table(connections: set[HttpConnection]) -> ConnectionTable[HttpConnection]:
+def _build_connection_table(connections: OrderedSet[HttpConnection]) -> ConnectionTable[HttpConnection]:
     def refresh() -> None:
         for connection in connections:
             connection.report_phase()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import MutableSet
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -52,7 +53,7 @@ class HttpConnection(asyncio.Protocol):
     def __init__(
         self,
         router: V1Router,
-        connections: set[HttpConnection],
+        connections: MutableSet[HttpConnection],
         worker: Worker,
         *,
         table: ConnectionTable[HttpConnection],

@@ -20,12 +20,10 @@ from click.testing import CliRunner
 from drivers.hl7.connection import ReceiverConnection
 from drivers.hl7.documents import Hl7Documents
 from gateway.aio.clock import SystemClock
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.supervisor import Supervisor
 from gateway.cli.main import cli
 from gateway.config.load import load
 from gateway.core.document_transport import OutgoingDocument
-from gateway.disk.filesystem import File
 from gateway.features.alarms.notifications import delivery
 from gateway.features.demo.ports import free_port
 from gateway.pipeline.plan.kinds import kinds
@@ -33,14 +31,14 @@ from gateway.runtime.runtime import Gateway
 from tests.matrix import peers
 from tests.matrix.fault_proxy import GARBAGE, FaultProxy, trickle
 from tests.matrix.rows import Fault
+from tests.simulation.gateway.threads import LoopThread, SocketEnvironment
 from tests.system.waiting import LOOPBACK
 from tests.torture.plant_surroundings import (
     FailingNetwork,
     VirtualClock,
-    _document_journal,
     _in_real_time,
 )
-from tests.torture.virtual import LoopJournal, LoopWorker, SmallDisk, in_the_loop
+from tests.torture.virtual import SmallDisk
 
 SLOW_COMMIT_S: Final = 5.0
 HL7_SOURCES: Final = ("ward", "lab", "inbox")
@@ -78,14 +76,16 @@ def raising(
     return patch.object(owner, name, faulty)
 
 
-class _JournalDisk(SmallDisk):
-    """A disk on which only the value journal runs out of space, as if it had a separate partition."""
+class _PlantEnvironment(SocketEnvironment):
+    def __init__(self, disk: SmallDisk, fault_of: Callable[[LoopThread], Fault | None]) -> None:
+        super().__init__(filesystem=disk)
+        self._fault_of = fault_of
 
-    def create(self, path: Path) -> File:
-        return super().create(path) if "journal" in path.parts else SmallDisk().create(path)
+    def delay_s(self, thread: LoopThread) -> float:
+        return SLOW_COMMIT_S if self._fault_of(thread) is Fault.TRICKLE else 0
 
-    def open(self, path: Path) -> File:
-        return super().open(path) if "journal" in path.parts else SmallDisk().open(path)
+    def is_hung(self, thread: LoopThread) -> bool:
+        return self._fault_of(thread) is Fault.HANG
 
 
 class Plant:
@@ -103,7 +103,7 @@ class Plant:
     ) -> None:
         """A subclass passes the peers of the components that it adds in `_config`."""
         self._folder: Final = folder
-        self._clock, self._disk = VirtualClock(), _JournalDisk()
+        self._clock, self._disk = VirtualClock(), SmallDisk(folder / "state" / "journal")
         self._servers: Final[dict[str, Any]] = {
             "link/boilers": peers.Device("boiler"),
             "link/meters": peers.Device("meter"),
@@ -198,7 +198,6 @@ class Plant:
         """Run the gateway and its peers."""
         loop: Any = asyncio.get_running_loop()
         self._clock.loop = loop
-        loop.add_signal_handler = lambda *_args: None
         FailingNetwork()  # only for its TCP_NODELAY
         config = self._folder / "gateway.yaml"
         config.write_text(json.dumps(self._config()))
@@ -230,34 +229,24 @@ class Plant:
 
     @contextlib.contextmanager
     def _apply_patches(self) -> Iterator[None]:
-        spawn, commit = Supervisor.spawn, LoopJournal._commit
+        spawn = Supervisor.spawn
 
         def spawn_crashable(supervisor: Supervisor, name: str, run: Callable[[], Awaitable[None]]) -> None:
             spawn(supervisor, name, partial(self._run_crashable, name, run))
 
-        def commit_late(journal: LoopJournal) -> None:
-            fault = self._journal_fault if journal is self.gateway._store.journal else None
-            if fault is Fault.HANG:
-                asyncio.get_running_loop().call_later(1, commit_late, journal)
-            elif fault is Fault.TRICKLE:
-                asyncio.get_running_loop().call_later(SLOW_COMMIT_S, commit, journal)
-            else:
-                commit(journal)
-
         with (
-            in_the_loop(self._disk),
-            patch("gateway.features.documents.router.RealFileSystem", SmallDisk),
-            patch("gateway.features.documents.router.Worker", LoopWorker),
-            patch("gateway.features.documents.store.Journal", _document_journal),
-            patch("gateway.features.documents.transfer_audit.Worker", LoopWorker),
-            patch("gateway.features.alarms.notifications.service.Worker", LoopWorker),
+            _PlantEnvironment(self._disk, self._fault_of).as_current(),
             patch.object(delivery, "_in_thread", _in_real_time(delivery._in_thread)),
             patch.multiple(SystemClock, wall_ns=self._clock.wall_ns, monotonic_ns=self._clock.monotonic_ns),
-            patch.object(DetachedWorker, "run", LoopWorker.run),
             patch.object(Supervisor, "spawn", spawn_crashable),
-            patch.object(LoopJournal, "_commit", commit_late),
         ):
             yield
+
+    def _fault_of(self, thread: LoopThread) -> Fault | None:
+        if self._journal_fault is None:
+            return None
+        lanes = self.gateway._store.journal._each_lane
+        return self._journal_fault if any(lane.log.writer._thread is thread for lane in lanes) else None
 
     async def _run_crashable(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         task = asyncio.current_task()

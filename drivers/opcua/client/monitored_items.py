@@ -30,6 +30,7 @@ from drivers.opcua.wire.values import NodeId
 from gateway.core import quality as q
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
+from gateway.core.ordered_set import OrderedSet
 from gateway.core.quality import Quality
 
 QUEUE_MIN, QUEUE_MAX = 10, 10_000  # samples that the server queues between two notifications
@@ -101,7 +102,7 @@ class MonitoredItems:
         self._clock: Final = clock
         self._keep_alive_ns: Final = keep_alive_ns
         self._by_interval: Final[dict[int, Subscription]] = {}
-        self._pending: Final[set[Item]] = set()  # missing or polled: to be retried
+        self._pending: OrderedSet[Item] = OrderedSet()  # missing or polled: to be retried
         self._retries: Final[dict[Item, _Retry]] = {}
         self._changed: dict[Item, Quality] = {}  # tags whose new quality must be published
         self._namespaces: Sequence[str | None] = ()
@@ -170,7 +171,7 @@ class MonitoredItems:
         With `at_once`, include those whose delay has not expired.
         """
         now_ns = self._clock.monotonic_ns()
-        self._pending.difference_update([item for item in self._pending if self._has_recovered(item)])
+        self._pending -= {item for item in self._pending if self._has_recovered(item)}
         due = [item for item in self._pending if at_once or self._retries[item].due_ns <= now_ns]
         return sorted(due, key=self._handles.__getitem__)
 

@@ -68,7 +68,7 @@ class WrittenReads:
                 for item in due:
                     del self._due[item]
                 await self._accept(await self._read(due))
-                for item in self._notified.keys() & due:
+                for item in [item for item in due if item in self._notified]:
                     self._due.setdefault(item, loop.time() + max(item.period_ns, INTERVAL_MIN_NS) / 1e9)
             else:  # at least 1 ms, the resolution of timers
                 wait_s = max(min(self._due.values()) - now_s, 0.001) if self._due else None

@@ -145,7 +145,7 @@ class EventHub:
         """Push the queued events to each item whose filter accepts them."""
         waiting, self._waiting = self._waiting, []
         for event, is_audit in waiting:
-            for device in {"", event.origin}:
+            for device in dict.fromkeys(("", event.origin)):
                 for item in self._items.get(device, ()):
                     if (not is_audit or item.sees_audit()) and item.events.matches(event):
                         item.push(item.events.encode_fields(event))

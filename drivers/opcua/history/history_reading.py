@@ -4,7 +4,6 @@ aggregates and events.
 
 from __future__ import annotations
 
-import secrets
 from bisect import bisect_left
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
@@ -31,6 +30,7 @@ from drivers.opcua.structures import Structure
 from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId
+from gateway.aio.environment import current_environment
 from gateway.core.bounded import Bound, Level
 from gateway.core.driver import PastValues
 from gateway.core.point import Point, ValueType
@@ -70,7 +70,7 @@ class HistoryReading(ServiceSet):
         self._space: Final = space
         self._launch: Final = launch
         self._history: PastValues | None = None
-        self._points: Final = ContinuationPoints(secrets.token_bytes)
+        self._points: Final = ContinuationPoints(current_environment().random_bytes)
         self._in_progress = 0
         self._rejected = 0
 

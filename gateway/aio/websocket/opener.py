@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import base64
 import hashlib
-import os
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
+from gateway.aio.environment import current_environment
 from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.http.handshake import Handshake, authority
 from gateway.aio.pump import CLOSED_BY_PEER, Pump, Receiver, explain
@@ -74,7 +74,7 @@ class _Upgrade:
     """The opening handshake (section 4.1)."""
 
     def __init__(self, host: str, path: str, protocol: str, *, is_tls: bool) -> None:
-        key = base64.b64encode(os.urandom(16))
+        key = base64.b64encode(current_environment().random_bytes(16))
         fields = {
             "Host": host,
             "Upgrade": "websocket",
@@ -126,7 +126,11 @@ class _FramedTransport(asyncio.Transport):
         """Send data in binary messages."""
         if not self.is_closing():
             frames = [
-                encode_frame(Opcode.BINARY, bytes(data[start : start + FRAME_BYTES]), os.urandom(4))
+                encode_frame(
+                    Opcode.BINARY,
+                    bytes(data[start : start + FRAME_BYTES]),
+                    current_environment().random_bytes(4),
+                )
                 for start in range(0, len(data), FRAME_BYTES)
             ]
             self._raw.write(b"".join(frames))
@@ -134,7 +138,7 @@ class _FramedTransport(asyncio.Transport):
     def send_control(self, opcode: Opcode, payload: bytes) -> None:
         """Send a control frame. Nothing follows a Close frame."""
         if not self.is_closing():
-            self._raw.write(encode_frame(opcode, payload, os.urandom(4)))
+            self._raw.write(encode_frame(opcode, payload, current_environment().random_bytes(4)))
             self._is_close_sent = opcode is Opcode.CLOSE
 
     def close(self) -> None:

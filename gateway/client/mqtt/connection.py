@@ -27,6 +27,7 @@ from gateway.config.site import LinkSpec
 from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import ConfigError, LinkError
+from gateway.core.ordered_set import OrderedSet
 
 _log = logging.getLogger("gateway.link")
 
@@ -116,7 +117,7 @@ class BrokerConnection:
         self.slow_ns: int | None = None  # when a packet was last seen trickling in
         self._short_connections = 0
         self._closed: asyncio.Event | None = None  # exists while the gateway closes the connection
-        self._outcomes: Final[set[asyncio.Future[LinkError | None]]] = set()
+        self._outcomes: Final[OrderedSet[asyncio.Future[LinkError | None]]] = OrderedSet()
         self._logged: set[str] = set()
 
     @property

@@ -87,7 +87,7 @@ class Reader:
             if read.is_complete or read.needs_request:
                 wake.set()
 
-        layouts = {column.layout for column in columns}
+        layouts = dict.fromkeys(column.layout for column in columns)
         watches = [watch(self._hub.image.snapshot(layout), accept) for layout in layouts]
         try:
             await self._wait(read, timeout_ns, wake, is_wanted)

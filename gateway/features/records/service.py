@@ -11,6 +11,7 @@ from gateway.api.ports import Devices, Ports
 from gateway.core.command import CommandResult
 from gateway.core.components import Component
 from gateway.core.metrics import Family, Sample
+from gateway.core.ordered_set import OrderedSet
 from gateway.core.point import Value
 from gateway.features.records.plan import RecordPlan
 from gateway.features.records.progress import Progress, RecordStatus
@@ -42,7 +43,7 @@ class Records(FlowService[Plans]):
         self._ports: Final = ports
         self._supervisor: Final = supervisor
         self._recorders: dict[str, Recorder] = {}
-        self._running: Final[set[str]] = set()
+        self._running: Final[OrderedSet[str]] = OrderedSet()
 
     async def start(self, section: Plans) -> None:
         """Start the recorders that are not running."""

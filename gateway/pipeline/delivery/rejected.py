@@ -147,7 +147,7 @@ class RejectedMessages:
     def each_second(self) -> None:
         """Retry the topics that are due, and republish retained values after a delivery or a loss."""
         if self._stale and not any(topic.is_open for topic in self.topics.values()):
-            self._stale.difference_update([name for name in self._stale if self._republish(name)])
+            self._stale.difference_update([name for name in sorted(self._stale) if self._republish(name)])
         if self.error or self.contents.damaged or self._outdated or (self.topics and not self.is_orphaned):
             self._retries.schedule.each_second()
             self._work_soon()
@@ -370,7 +370,7 @@ class RejectedMessages:
             added=[*(message for message, _ in self._unsaved), *adopted],
             delivered=[message.id for message in self._delivered],
             postponed=self._postponed.copy(),
-            topics=[self.topics[name].to_saved() for name in self._retries.changed],
+            topics=[self.topics[name].to_saved() for name in sorted(self._retries.changed)],
             reads=reads,
             skipped=frozenset(self._retries.loaded),
             buffers={buffer.name: buffer for buffer in self._buffers.values()},

@@ -126,7 +126,7 @@ class RetryQueue:
 
     def update_topics(self, stored: Mapping[bytes, object], unsaved: Collection[bytes]) -> None:
         """Add the topics found in the file, and remove those that have no messages left."""
-        for name in stored.keys() - self.topics.keys():
+        for name in sorted(stored.keys() - self.topics.keys()):
             self.topic(name, "rejected before the last restart")
         for name in self.topics.keys() - stored.keys():
             topic = self.topics[name]

@@ -179,7 +179,7 @@ def compile_windows(
             if (location := layout_index.find_point(name)) is not None and location[0] in over_time
         }
         groups.sort(key=lambda group: max(_depth(point.name, needs, within) for point in group.layout.points))
-    all_sources = {source for group in groups for source in group.sources}
+    all_sources = dict.fromkeys(source for group in groups for source in group.sources)
     holds_ns = {
         layout: stale_after_ns(site.scans[layout.scan].every_ns)
         for layout in all_sources

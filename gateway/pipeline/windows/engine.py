@@ -10,6 +10,7 @@ import msgspec
 
 from gateway.core.batch import Batch, Cause
 from gateway.core.clock import NS_PER_S
+from gateway.core.ordered_set import OrderedSet
 from gateway.core.point import Layout
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN
 from gateway.core.time_functions import FUNCTIONS, upgrade_state
@@ -261,7 +262,7 @@ class TimeWindows:
 
         `rows_max` is the approximate limit on result rows (points times steps).
         """
-        started = {layout for layout, source in self._sources.items() if source.needs_backfill}
+        started = OrderedSet(layout for layout, source in self._sources.items() if source.needs_backfill)
         if started:
             self._backfill_queue.extend(
                 [candidate for candidate in self._groups if not started.isdisjoint(candidate.plan.sources)]

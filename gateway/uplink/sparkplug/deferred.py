@@ -14,6 +14,7 @@ from typing import Final, TypeAlias, cast
 from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
+from gateway.core.ordered_set import OrderedSet
 from gateway.pipeline.flow.outbox import Entry, Outbox, Position
 
 DEFERRED_MAX: Final = 10_000
@@ -40,7 +41,7 @@ class DeferredBatches:
         self._records: dict[Key, Batch] = {}  # until their delivery is confirmed
         self._waiting: dict[str, dict[Key, None]] = {}  # by device: not in flight, in order
         self._unsaved: dict[Key, Entry] = {}  # the originals that the journal must still keep
-        self._released: set[str] = set()  # devices whose records may be sent
+        self._released: OrderedSet[str] = OrderedSet()  # devices whose records may be sent
         self.version = 0  # changes whenever the records do
         self.sent_bytes = 0
 
@@ -92,7 +93,7 @@ class DeferredBatches:
 
     def release_unpublished(self, published: Container[str]) -> None:
         """Release the records of devices that are no longer published, so that they are set aside."""
-        self._released.update(device for device in self._waiting if device not in published)
+        self._released |= OrderedSet(device for device in self._waiting if device not in published)
 
     def _remove(self, key: Key) -> None:
         del self._records[key]

@@ -17,6 +17,8 @@ from contextvars import copy_context
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
+from cryptography.hazmat.primitives.asymmetric import rsa
+
 from gateway.aio.backports import patch_asyncio
 from gateway.aio.control_socket import SOCKET
 from gateway.aio.environment import current_environment
@@ -27,7 +29,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.simulation.gateway.disk import Disk, Mount
 from tests.simulation.gateway.network import HOST, Network, ServerSocket
-from tests.simulation.gateway.process_loop import ProcessLoop
+from tests.simulation.gateway.process_loop import ProcessLoop, number_tasks
 from tests.simulation.gateway.threads import LoopEnvironment, LoopThread
 from tests.virtual_time import VirtualLoop
 
@@ -96,6 +98,14 @@ class SimulatedEnvironment(LoopEnvironment):
     def available_memory_bytes(self) -> int:
         return self._machine.available_memory_bytes
 
+    def rsa_key(self) -> rsa.RSAPrivateKey:
+        """Return a fixed key, because no seed controls the generator of OpenSSL."""
+        p, q, e = (13 << 1020) + 1125, (15 << 1020) + 1627, 65537
+        d = pow(e, -1, (p - 1) * (q - 1))
+        public = rsa.RSAPublicNumbers(e, p * q)
+        numbers = rsa.RSAPrivateNumbers(p, q, d, d % (p - 1), d % (q - 1), pow(q, -1, p), public)
+        return numbers.private_key(unsafe_skip_rsa_key_validation=True)
+
     def open_database(self, path: Path, tables: str) -> sqlite3.Connection:
         return self.mount.open_database(path, tables)
 
@@ -151,6 +161,7 @@ class Machine:
         self.exit_code: int | None = None  # None while the process runs, and if it was killed
         self.is_running = False
         self._host: Final = self.network.loop
+        number_tasks(self._host)
         self._chance: Final = random.Random(f"machine {seed}")
         self._calls: Final[dict[asyncio.Future[Any], None]] = {}
         self.boot()

@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import Context
+from itertools import count
 from typing import Any, Final
 
 from gateway.aio.environment import current_environment
@@ -17,6 +18,23 @@ from tests.virtual_time import NetworkLoop, VirtualLoop, VirtualTimeError
 
 _ITERATIONS_MAX: Final = 100_000  # without any time passing
 _UNWIND_ROUNDS_MAX: Final = 2000
+
+
+class _NumberedTask(asyncio.Task):
+    def __init__(self, coroutine: Any, number: int, **options: Any) -> None:
+        self._number = number
+        super().__init__(coroutine, **options)
+
+    def __hash__(self) -> int:
+        return self._number
+
+
+def number_tasks(loop: asyncio.AbstractEventLoop) -> None:
+    """Make the order of every set of tasks repeatable. A `TaskGroup` cancels its tasks in that order."""
+    numbers = count()
+    loop.set_task_factory(
+        lambda loop, work, **options: _NumberedTask(work, next(numbers), loop=loop, **options)
+    )
 
 
 class _NoSelector:
@@ -40,6 +58,7 @@ class ProcessLoop(NetworkLoop):
         self._turn_s = math.inf  # when the next turn is; -inf while none may be scheduled
         self._host_context: Final = Context()
         self._is_dead = False
+        number_tasks(self)
 
     def time(self) -> float:
         return (self._host.now_ns - self._boot_ns) / 1e9

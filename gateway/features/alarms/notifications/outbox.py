@@ -6,13 +6,13 @@ has to drop an entry.
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import nsmallest
 from typing import Final, Literal, TypeAlias
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.core.alarms import AlarmPriority
 from gateway.core.clock import NS_PER_S
 from gateway.features.alarms.payloads import AlarmView
@@ -63,7 +63,7 @@ def worst_first(entries: Iterable[NotificationEntry]) -> list[NotificationEntry]
 
 def new_message_id() -> str:
     """Return a unique `id` for a message."""
-    return f"msg_{uuid.uuid4().hex}"
+    return f"msg_{current_environment().random_bytes(16).hex()}"
 
 
 class Outbox:
