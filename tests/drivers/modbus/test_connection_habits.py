@@ -578,17 +578,19 @@ def test_read_now_reconnects_immediately() -> None:
     driven(LINK % "" + ONE, script, plc=plc)
 
 
-def test_peer_that_closes_after_part_of_a_response_is_down_and_not_flooded() -> None:
+def test_peer_that_greets_and_closes_is_down_and_not_flooded() -> None:
+    """Like a serial server whose port is in use. Its text is too short to be an invalid frame."""
     plc = Plc()
-
-    def close(device: Plc, request: Request) -> bytes:
-        asyncio.get_running_loop().call_later(0.05, device.network.wire.close_by_peer)
-        return device.normal_response(request)[:3]
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(3.5)
-        plc.reply = close
-        await asyncio.sleep(60)
+        plc.reply = lambda _device, _request: b""
+        for _ in range(600):
+            await asyncio.sleep(0.1)
+            if plc.network.wire.is_open:
+                plc.network.wire.feed(b"\r\n")
+                await asyncio.sleep(0.01)
+                plc.network.wire.close_by_peer()
         assert len(plc.network.wires) < 15
         assert rig.shown.points["d/a"] == (None, "bad/comm-lost")
         plc.reply = Plc.normal_response
