@@ -68,5 +68,5 @@ async def _settle(world: World) -> None:
         await _wait(world, seconds)
         if laws.is_settled(world.trace) and all(part.is_settled() for part in world.parts.values()):
             break
-    for part in world.parts.values():
+    for part in reversed(world.parts.values()):
         await part.finish()

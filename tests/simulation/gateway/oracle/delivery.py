@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections import Counter
 from collections.abc import Iterator
 
@@ -10,7 +11,8 @@ from tests.simulation.gateway.oracle.timeline import COMMIT_S, RECOVERY_S, Timel
 from tests.simulation.gateway.trace import Value
 
 CONFIGURED_DROPS = {"expired", "thinned"}
-COMPACTION_S = 75
+COMPACTION_S = 30
+RESERVE_S = 60
 FILES_PER_LIMIT = 32  # a history with `max` has files of this fraction of it
 
 
@@ -74,12 +76,19 @@ def _may_drop(timeline: Timeline, name: str, value: Value) -> bool:
 
 
 def _dropped(timeline: Timeline, name: str) -> int:
-    """Return the sum of the last counts of all runs."""
+    """Return the drops of all runs. Those during a stop, after the last sample, are only in the log."""
     last = {
         (timeline.run_at(sample.at_s).from_s, account["name"]): account["dropped"]
         for sample, account in timeline.accounts(name)
     }
-    return sum(last.values())
+    counted: Counter[float] = Counter()
+    for (run, _), records in last.items():
+        counted[run] += records
+    logged: Counter[float] = Counter()
+    for log in timeline.trace.logs:
+        if match := re.match(rf"records dropped .*receiver={name}\b.* records=(\d+)", log.message):
+            logged[timeline.run_at(log.at_s - 1e-9).from_s] += int(match[1])
+    return (counted | logged).total()
 
 
 def accounts_balance(timeline: Timeline) -> Iterator[Violation]:
@@ -126,7 +135,7 @@ def losses_are_reported(timeline: Timeline) -> Iterator[Violation]:
         until_s = math.inf if timeline.stored_s(lost_s) < math.inf else timeline.run_at(lost_s).to_s
         until_s = min([until_s, *(note.at_s for note in trace.noted("losses acknowledged"))])
         for sample in trace.samples:
-            is_named = any(name in warning and "dropped" in warning for warning in sample.warnings)
+            is_named = any(name in warning and " lost " in warning for warning in sample.warnings)
             if lost_s + 1 < sample.at_s < until_s and not is_named:
                 yield Violation(
                     f"loss of {name} is not in health", f"at {sample.at_s:.1f} s: {sample.warnings}"
@@ -140,13 +149,29 @@ def history_is_complete(timeline: Timeline) -> Iterator[Violation]:
         started_s, numbers = note.data
         for number in sorted(trace.values.keys() - set(numbers)):
             value = trace.values[number]
+            clocks = timeline.clocks(value.made_s, started_s)
+            latest_s = timeline.accepted_s(value) + max(0, *(clock.offset_s for clock in clocks))
             if (
-                timeline.accepted_s(value) < started_s
+                latest_s < started_s + clocks[-1].offset_s  # a query ends at the gateway's present
                 and timeline.running_s(value.made_s, note.at_s) < trace.receivers["history"].keep_s
                 and not timeline.may_overflow("history", note.at_s, value.made_s)
                 and not (timeline.faults("disk", value.made_s, note.at_s) and _dropped(timeline, "history"))
             ):
                 yield Violation("value missing from history", f"at {note.at_s:.1f} s: {value}")
+
+
+def history_gives_way_sparingly(timeline: Timeline) -> Iterator[Violation]:
+    """A disk that is full for less than a minute costs one file of history, and the space of new values."""
+    trace = timeline.trace
+    history = trace.receivers.get("history")
+    for sample in trace.samples if history else ():
+        faults = timeline.faults("disk", timeline.run_at(sample.at_s).from_s, sample.at_s)
+        if not faults or sample.at_s - faults[0].from_s > RESERVE_S:
+            continue
+        needed = len(faults) * 1.8 * history.max_bytes / FILES_PER_LIMIT  # the last commit overfills a file
+        needed += 2 * timeline.size("history", faults[0].from_s - COMMIT_S, sample.at_s)
+        if sample.history["gave_way_bytes_total"] > needed:
+            yield Violation("too much history is deleted", f"at {sample.at_s:.1f} s: {sample.history}")
 
 
 def history_is_compacted(timeline: Timeline) -> Iterator[Violation]:

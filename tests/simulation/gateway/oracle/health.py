@@ -8,6 +8,7 @@ from tests.simulation.gateway.oracle.timeline import RECOVERY_S, Timeline, Viola
 
 FAILED = {"degraded", "down"}
 STOP_S = 5
+CLOCK_ERROR_S = 300
 # "How soon a failure is reported" in docs/operation.md
 REPORTED = {
     "plc": ("link/plc", 15),
@@ -62,6 +63,9 @@ def working_parts_are_healthy(timeline: Timeline) -> Iterator[Violation]:
         for component, (state, reason) in sample.components.items():
             kind, _, name = component.partition("/")
             is_peer = kind in {"link", "server", "uplink"}
+            clocks = timeline.clocks(sample.at_s - RECOVERY_S, sample.at_s)
+            if reason.startswith("the clock of") and any(abs(c.offset_s) > CLOCK_ERROR_S for c in clocks):
+                continue  # the gateway cannot know which of the two clocks is wrong
             if is_peer and state in FAILED and timeline.is_calm(name, sample.at_s, sample.at_s):
                 yield Violation(f"health blames {component}", f"at {sample.at_s:.1f} s: {reason}")
 
@@ -72,7 +76,9 @@ def everything_recovers(timeline: Timeline) -> Iterator[Violation]:
     sample, was_clock_set = trace.samples[-1], any(clock.offset_s for clock in trace.clock)
     for component, (state, reason) in sample.components.items():
         # A loss is reported until it is acknowledged, and a step of the clock for an hour.
-        is_reminder = "dropped" in reason or (was_clock_set and reason.startswith("the clock was set"))
+        is_reminder = component == "service/losses" or (
+            was_clock_set and reason.startswith("the clock was set")
+        )
         if state in FAILED and not is_reminder:
             yield Violation(f"{component} does not recover", reason)
     if sample.reasons:
@@ -104,8 +110,12 @@ def nothing_crashes(timeline: Timeline) -> Iterator[Violation]:
         elif log.message.startswith("configuration rejected"):
             yield Violation("reload rejected", f"at {log.at_s:.1f} s: {log.message}")
     for run in trace.runs:
-        if not run.is_cut and run.exit_code != 0:
-            errors = [log.message for log in trace.logs if run.from_s <= log.at_s <= run.exited_s]
+        errors = [log.message for log in trace.logs if run.to_s <= log.at_s <= run.exited_s]
+        # A stop that cannot write the last records must say so.
+        is_unwritten = timeline.faults("disk", run.to_s, run.exited_s) and any(
+            error.startswith("journal did not close cleanly") for error in errors
+        )
+        if not run.is_cut and run.exit_code != (1 if is_unwritten else 0):
             yield Violation(f"exit code {run.exit_code}", f"{run}: {errors[-2:]}")
         elif run.exited_s - run.to_s > STOP_S:
             yield Violation("slow stop", str(run))

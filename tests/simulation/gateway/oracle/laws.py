@@ -15,6 +15,7 @@ LAWS = (
     delivery.accounts_balance,
     delivery.losses_are_reported,
     delivery.history_is_complete,
+    delivery.history_gives_way_sparingly,
     delivery.history_is_compacted,
     isolation.faults_delay_nothing_else,
     isolation.servers_respond,

@@ -13,6 +13,7 @@ from tests.simulation.gateway.trace import Arrival, ClockSetting, Fault, Run, Sa
 COMMIT_S = 2.5  # a value is on disk after this time, also with `spill` or after a full disk
 RECOVERY_S = 100  # the longest backoff, and a timeout before it
 STARTUP_S = 20  # until the clients have noticed a restart and reconnected
+HEARTBEAT_S = 5
 RECORD_BYTES_PER_S = 1000  # more than the small values of a site take
 
 
@@ -66,16 +67,19 @@ class Timeline:
 
     def may_overflow(self, name: str, to_s: float, from_s: float = 0) -> bool:
         """Return whether a receiver's own values of a period may have reached its size limit."""
-        receiver = self.trace.receivers[name]
-        if receiver.max_bytes == math.inf:
-            return False
-        size = sum(v.size for v in self._large if v.tag in receiver.tags and from_s <= v.made_s <= to_s)
-        if size and self.trace.site[name].get("report") == "heartbeat":
-            size += self._large[0].size * self.running_s(from_s, to_s) / 5
+        limit = 0.7 * self.trace.receivers[name].max_bytes  # thinning starts at three quarters
+        return limit < math.inf and self.size(name, from_s, to_s) >= limit
+
+    def size(self, name: str, from_s: float, to_s: float) -> float:
+        """Return an upper bound of the bytes that count towards a receiver's limit in a period."""
+        receiver, running_s = self.trace.receivers[name], self.running_s(from_s, to_s)
+        large = [value for value in self._large if value.tag in receiver.tags and value.made_s <= to_s]
+        size = RECORD_BYTES_PER_S * running_s + sum(value.size for value in large if value.made_s >= from_s)
+        if large and self.trace.site[name].get("report") == "heartbeat":
+            size += large[0].size * (1 + running_s / HEARTBEAT_S)
         if receiver.kind == "history":  # its limit is that of the whole journal
-            size *= len(self.trace.receivers)
-        size += RECORD_BYTES_PER_S * self.running_s(from_s, to_s)
-        return size >= 0.7 * receiver.max_bytes  # thinning starts at three quarters
+            size += sum(self.size(other, from_s, to_s) for other in self.trace.receivers if other != name)
+        return size
 
     def accounts(self, name: str) -> Iterator[tuple[Sample, dict[str, Any]]]:
         """Yield each report on the account of a receiver."""

@@ -46,6 +46,9 @@ class History(Part):
         self.world.note(self.name, "query", (started_s, sorted(numbers - {None})))
 
     async def finish(self) -> None:
+        """Query everything. A query ends at the present, so first set the clock past all timestamps."""
+        if (ahead_s := max(clock.offset_s for clock in self.trace.clock)) > 0:
+            await self.world.parts["clock"].do_step(str(round(ahead_s)))
         await self.do_query()
 
 

@@ -1,0 +1,83 @@
+"""A fixed handful of generated stories, and the shrunk story of each fault that the simulator has found."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.simulation.gateway.catalogue import PARTS
+from tests.simulation.gateway.generator import generate
+from tests.simulation.gateway.oracle import laws
+from tests.simulation.gateway.runner import run
+from tests.simulation.gateway.shrinker import Shrinker
+from tests.simulation.gateway.story import Story
+
+pytestmark = pytest.mark.simulation
+HERE = Path(__file__).parent
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_generated_story_obeys_the_laws(seed):
+    story = generate(seed)
+    assert Story.parse(str(story)) == story
+    assert run(story)[1] == []
+
+
+@pytest.mark.parametrize("path", sorted(HERE.glob("stories/*.yaml")), ids=lambda path: path.stem)
+def test_a_saved_story_obeys_the_laws(path):
+    assert run(Story.parse(path.read_text()))[1] == []
+
+
+def test_two_processes_produce_the_same_trace(tmp_path):
+    steps = "wait 2,cloud goes refuse,disk fill,wait 2,disk free,gateway reload,gateway power_cut".split(",")
+    story = Story(1, {name: {} for name in PARTS}, tuple(steps))
+    (tmp_path / "story.yaml").write_text(str(story))
+    command = [sys.executable, "-m", "tests.simulation.gateway", "--trace", "--shrink=0", "--story"]
+    output = subprocess.check_output(
+        [*command, tmp_path / "story.yaml"],
+        cwd=HERE.parents[2],
+        env=os.environ | {"PYTHONHASHSEED": "random"},
+        text=True,
+    )
+    assert re.findall(r"^digest (.*)", output, re.MULTILINE) == [run(story)[0].digest()]
+
+
+def test_the_oracle_notices_a_falsified_trace():
+    trace, violations = run(Story(0, {"plc": {}, "cloud": {}}, ("wait 12",)))
+    assert violations == []
+    target = next(arrival for arrival in trace.arrivals if arrival.receiver == "cloud" and arrival.at_s > 3)
+    others = [arrival for arrival in trace.arrivals if arrival is not target]
+    for kind, changes in {
+        "value lost for cloud": {"receiver": "api", "is_response": True},
+        "wrong value at cloud": {"tag": "plc/b"},
+        "wrong unit at cloud": {"unit": "W"},
+        "wrong gateway time at cloud": {"time_s": target.time_s - 1},
+        "sound value is not good at cloud": {"quality": "uncertain/stale"},
+        "plc is late at cloud": {"at_s": target.at_s + 5},
+        "frozen value is good at cloud": {"at_s": 60, "is_response": True},
+    }.items():
+        falsified = replace(trace, arrivals=[*others, target._replace(**changes)])
+        assert kind in [violation.kind for violation in laws.check(falsified)]
+
+
+def test_the_oracle_imports_nothing_from_the_product():
+    for path in [HERE / "trace.py", *HERE.glob("oracle/*.py")]:
+        for module in re.findall(r"^ *(?:from|import) ([\w.]+)(?: import|$)", path.read_text(), re.MULTILINE):
+            is_own = module.startswith(("tests.simulation.gateway.oracle", "tests.simulation.gateway.trace"))
+            assert is_own or module.split(".")[0] in sys.stdlib_module_names, path
+
+
+def test_the_shrinker_keeps_only_what_a_failure_needs():
+    def fails(story):
+        return "disk fill" in story.steps and "keep" in story.site.get("cloud", {})
+
+    site = {"disk": {}, "plc": {"scan": 2}, "cloud": {"keep": 10, "spill": True}, "history": {}}
+    story = Story(0, site, ("wait 50", "cloud reset", "disk fill", "history query", "wait 2"))
+    expected = Story(0, {"plc": {}, "cloud": {"keep": 10}}, ("disk fill",))
+    assert Shrinker(story, fails, runs_max=60).shrink() == expected
