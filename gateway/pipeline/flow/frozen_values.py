@@ -18,6 +18,7 @@ from gateway.pipeline.flow.batch_rows import item_at
 from gateway.pipeline.flow.image import STALE_GRACE_NS
 
 CATCH_UP_NS: Final = 10_000_000_000  # time for drivers to pass on their backlog, or to report a lost device
+_UNREAD: Final = q.BAD | q.NOT_YET_READ
 _EXEMPT: Final = q.BAD | q.STALE | q.SUBSTITUTED
 
 
@@ -67,6 +68,7 @@ class FrozenValues:
         self._marked_at: tuple[int, int] | None = None  # wall-clock and monotonic time of the latest marks
         self._originals: dict[Layout, dict[int, tuple[Quality, int]]] = {}  # quality and time of arrival
         self._checked: dict[Layout, int] = {}  # `Snapshot.change` when the layout was last examined
+        self._announced: set[Layout] = set()  # those whose unread points were reported in this pause
 
     def original_quality(self, layout: Layout, column: int) -> Quality | None:
         """Return the quality that a value had before it was marked, or None if it was not marked."""
@@ -96,12 +98,27 @@ class FrozenValues:
                 self._originals.setdefault(layout, {}).update(originals)
                 yield QualityChange(snapshot, {at: as_stale(old) for at, (old, _) in originals.items()})
 
+    def unread(self, snapshots: Iterable[Snapshot], now_ns: int) -> Iterator[QualityChange]:
+        """Yield the points that the pause keeps from their first reading, once. Call it after `mark`.
+
+        Receivers may still show them as good, from an earlier run.
+        """
+        if self.paused_ns is None or now_ns - self.paused_ns < STALE_GRACE_NS:
+            return
+        for snapshot in snapshots:
+            if snapshot.layout not in self._announced:
+                self._announced.add(snapshot.layout)
+                quality = snapshot.view().quality
+                if columns := [at for at in range(len(snapshot.layout)) if item_at(quality, at) == _UNREAD]:
+                    yield QualityChange(snapshot, dict.fromkeys(columns, _UNREAD))
+
     def restore(self, snapshots: Iterable[Snapshot], now_ns: int) -> Iterator[QualityChange]:
         """Yield the values that their devices have not replaced. Call it periodically while reading.
 
         A value from the backlog that is dated before the mark is repeated too. Otherwise the mark would
         remain the newest record in every store that sorts by time.
         """
+        self._announced.clear()
         if self._marked_at is None:
             return
         if self._resumed_ns is None:

@@ -546,6 +546,10 @@ class Hub:
                 self._report(batch)
         if is_blocked:
             self._change_qualities(self._frozen.mark(self._unpolled(), wall_ns, now_ns), wall_ns, now_ns)
+            for change in self._frozen.unread(self._current(), now_ns):
+                batch = change.for_receivers(wall_ns, now_ns)
+                self._mark_time(batch)
+                self._report(batch)
             return
         self._change_qualities(self._frozen.restore(self._unpolled(), now_ns), wall_ns, now_ns)
         for batch in list(self.source_times.due()):
@@ -553,10 +557,14 @@ class Hub:
             self._dispatch(batch)
 
     def _unpolled(self) -> Iterator[Snapshot]:
-        """Yield the current values without an age limit. Records and finished spans are facts of the past."""
+        """Return the current values without an age limit."""
+        return (snapshot for snapshot in self._current() if not self.staleness.covers(snapshot.layout))
+
+    def _current(self) -> Iterator[Snapshot]:
+        """Yield the values that describe the present. Records and finished spans are facts of the past."""
         for snapshot in self.image.snapshots():
             layout = snapshot.layout
-            if not (self.staleness.covers(layout) or layout.is_of_spans or layout in self.supplied):
+            if not (layout.is_of_spans or layout in self.supplied):
                 yield snapshot
 
     def _change_qualities(self, changes: Iterable[QualityChange], wall_ns: int, now_ns: int) -> None:

@@ -15,6 +15,7 @@ from gateway.core.errors import StorageError
 from gateway.pipeline.flow.downsampling import Downsampler
 from gateway.pipeline.flow.stored_backlog import Reader, StoredBacklog, StoredRecord
 from gateway.pipeline.flow.stored_count import StoredCount
+from gateway.pipeline.flow.unwritten import UnwrittenRecords
 
 Position: TypeAlias = tuple[int, int]
 """(epoch, seq), compared as a tuple."""
@@ -192,6 +193,8 @@ class Outbox:
                 self._holes[-1].upto = upto
         self._tail: deque[tuple[Position, Position, Batch, str]] = deque()
         self._tail_values = 0
+        self._unwritten: Final = UnwrittenRecords(committed)
+        self._start: Final = end  # records up to here can be read only from the journal
         self._last = end  # position of the newest record offered
         self._chunk: deque[StoredRecord] = deque()
         self._busy_reader: Reader | None = None
@@ -228,7 +231,7 @@ class Outbox:
         if self._on_filled is not None:
             self._notify_filled()
         if not self.is_online:
-            self._add_hole(after, position)
+            self._add_hole(after, position, batch, stream)
             return
         self._tail.append((after, position, batch, stream))
         self._tail_values += len(batch.values)
@@ -330,6 +333,8 @@ class Outbox:
             return
         self._take_back(entry)
         self._leave_first_hole()
+        if self._is_journal_working:
+            self._unwritten.add(entry.position, entry.stream, entry.batch)
         self._put_back(entry.after, entry.position)
         self._notify_filled()
         self._wake()
@@ -446,16 +451,17 @@ class Outbox:
         return entry
 
     def _spill_oldest(self) -> None:
-        after, position, batch, _stream = self._tail.popleft()
+        after, position, batch, stream = self._tail.popleft()
         self._tail_values -= len(batch.values)
-        self._add_hole(after, position)
+        self._add_hole(after, position, batch, stream)
 
-    def _add_hole(self, after: Position, upto: Position) -> None:
+    def _add_hole(self, after: Position, upto: Position, batch: Batch, stream: str) -> None:
         records = self._unread.records
         self._unread.put(upto)
         if not self._is_journal_working:
             self._unread.drop(DropReason.UNSTORED, self._unread.records - records)
             return
+        self._unwritten.add(upto, stream, batch)
         holes = self._holes
         if holes and (holes[-1].upto >= after or len(holes) >= HOLES_MAX):
             self.joined += holes[-1].upto < after
@@ -566,9 +572,19 @@ class Outbox:
         self._holes.popleft()
         self._chunk.clear()
         if not self._holes:
+            self._unwritten.clear()
             self._unread.finish(self._missing_reason)
             if not self._taken:
                 self._unread.forget_thinning()
+
+    def _read_unwritten(self, hole: _Hole, committed: Position) -> bool:
+        """Continue from memory after the last committed record. Return whether that is possible."""
+        if self._start[1] and max(committed, hole.after) < self._start:  # number 0 is no record
+            return False
+        self._chunk.extend(self._unwritten.between(max(committed, hole.after), hole.upto))
+        if self._chunk:
+            self._release_reader(hole)  # it would repeat these records
+        return bool(self._chunk)
 
     def _read(self, hole: _Hole) -> None:
         if self._busy_reader is not None or self._awaits_commit:
@@ -589,9 +605,10 @@ class Outbox:
             ):
                 self._close(hole)
             elif not records and reader.is_at_end and self._is_journal_working:
-                self._awaits_commit = True
-                self._on_commit(self._committed_more)
-                return
+                if committed == self._committed() and not self._read_unwritten(hole, committed):
+                    self._awaits_commit = True
+                    self._on_commit(self._committed_more)
+                    return
             elif not records and reader.is_at_end:
                 self._close(hole)
             self._wake()

@@ -242,19 +242,19 @@ def test_requeue_during_a_backlog_read_keeps_order_and_leaks_no_file() -> None:
     assert [reader for reader in setup.readers if reader._file is not None] == []
 
 
-def test_live_values_wait_behind_the_backlog_until_it_is_committed_and_sent() -> None:
+def test_live_values_wait_behind_the_backlog_which_needs_no_commit() -> None:
     setup = Setup(Replay())
     for _ in range(3):
         setup.offer()
     setup.outbox.online()
     setup.offer()
     assert setup.outbox.take() is None
-    setup.thread.step()  # nothing is committed yet
-    assert setup.outbox.take() is None
     wakes = setup.wakes
+    setup.thread.step()  # nothing is committed yet
+    assert setup.wakes > wakes
+    assert positions(list(iter(setup.outbox.take, None))) == [1, 2, 3, 4]
     setup.bench.journal.commit()
-    assert setup.wakes > wakes  # woken by the commit, without polling
-    assert positions(setup.drain()) == [1, 2, 3, 4]
+    assert not setup.drain()
 
 
 def test_live_first_gives_the_backlog_its_share() -> None:

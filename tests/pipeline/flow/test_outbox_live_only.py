@@ -35,10 +35,10 @@ def test_stored_and_live_records_are_sent_and_the_rest_is_counted_as_lost(*, liv
     unkept = setup.offer()  # waits for a commit that never comes
     setup.disk.sync_error = errno.EIO
     assert not setup.bench.journal.commit()
+    setup.outbox.disk_failed()
     setup.outbox.online()
     before = take_all(setup)
-    assert before == stored  # the gap stays open, waiting for the commit
-    setup.outbox.disk_failed()
+    assert before == stored
     with contextlib.suppress(StorageError):
         setup.offer()  # the journal rejects it; the store passes it on live
     batch = setup.bench.seq + 1
