@@ -140,6 +140,10 @@ class Subscriptions:
                 self._deny(first, HANG_UP, now_ns, is_disruptive=True)
         return was_alone
 
+    def restore_optional(self) -> None:
+        """Request the optional filters again on the next connection: a hang-up can have other causes."""
+        self._omitted = ()
+
     def describe(self) -> str:
         """Describe the rejected filters for the status, or return an empty string."""
         return self.denied.describe("the subscription to", str)

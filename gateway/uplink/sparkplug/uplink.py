@@ -62,6 +62,7 @@ DISCONNECT_TIMEOUT_NS: Final = (
     1_000_000_000  # how long the broker has to close the connection after DISCONNECT
 )
 DEATH_TIMEOUT_NS: Final = 10_000_000_000  # timeout for the response to an NDEATH of QoS 1
+_SETUP_NS: Final = 5_000_000_000  # subscribing for this long is part of connecting, and no rejection
 _DEATH: Final = "NDEATH"  # session token of that NDEATH
 
 MetricRequest: TypeAlias = MetricCommand | RejectedMetric
@@ -224,6 +225,8 @@ class SparkplugUplink:
             return self._monitor.refusal or self._sender.refusal
         if self._echoes is not None and self._echoes.refusal:
             return self._echoes.refusal
+        if self._subscriptions.is_pending and self._clock.monotonic_ns() - self._connecting_ns < _SETUP_NS:
+            return ""
         waits_for = self.node.waiting_reason if self.session.state is State.CONNECTED else ""
         return f"waiting for {waits_for}" if waits_for else ""
 
@@ -297,6 +300,8 @@ class SparkplugUplink:
         """Handle a lost connection. Unconfirmed records are later resent from the journal."""
         now_ns, is_hang_up = self._clock.monotonic_ns(), self._is_accepted and reason.startswith(BY_PEER)
         self._is_accepted = False
+        if self._echoes is not None and self._echoes.refusal:  # only an echo ends it
+            self._subscriptions.restore_optional()
         is_explained = is_hang_up and self._subscriptions.hung_up(now_ns, was_alone=not self.node.is_alive)
         is_explained |= self._forbidden.lost(now_ns, is_hang_up=is_hang_up and not is_explained)
         is_explained |= self._sender.has_sent_death and not self.rejection_reason
