@@ -75,6 +75,8 @@ faults:
   a dead device does not slow the others: {status: done, proof: [tests/drivers/modbus/test_driver.py]}
   with three of 32 slaves dead on one serial line, the others keep 95 % of their rate: {status: done, proof: [tests/drivers/modbus/test_line_sharing.py]}
   frames that an adapter delivers in chunks: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_chunks.py]}
+  an echo that follows noise: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_echo.py]}
+  the echo of a write before the first read, if `echo` is not set: {status: exempt, why: "request and response of functions 5 and 6 are identical, so only the setting tells an echo from a frame"}
   noise, truncated frames and late responses on a serial line: {status: done, proof: [tests/drivers/modbus/wire/test_wire_rtu.py, tests/drivers/modbus/wire/test_wire_ascii.py, tests/drivers/modbus/wire/test_wire_line_client.py]}
   a response later than twice its timeout, during a request of the same shape to the same slave: {status: exempt, why: "serial lines have no transaction identifiers; the only protection is a timeout longer than the slave's longest delay"}
   a device that responds but has stopped working is stale: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}

@@ -15,6 +15,7 @@ import msgspec
 from drivers.modbus.wire import ascii as ascii_
 from drivers.modbus.wire import rtu
 from drivers.modbus.wire.client import Counters
+from drivers.modbus.wire.pauses import GLITCH_BYTES
 from drivers.modbus.wire.pdu import PDU_SIZE_MAX
 from drivers.modbus.wire.rtu import Frame, FrameKinds, HeaderCheck
 
@@ -148,10 +149,10 @@ class Echo:
     An echo is recognised by being identical to the sent frame. If no valid frame could start with those
     bytes, the echo is removed automatically and expected from then on. A write response that repeats the
     request is indistinguishable from an echo, so an echoing adapter must be configured (`is_expected`) for
-    writes to be confirmed.
+    writes to be confirmed. A few bytes of noise may precede the echo; they are passed on.
     """
 
-    __slots__ = ("_awaited", "_configured", "_counters", "_is_expected", "_matched")
+    __slots__ = ("_awaited", "_configured", "_counters", "_is_expected", "_matched", "_noise_allowed")
 
     def __init__(self, counters: Counters, *, is_expected: bool) -> None:
         self._counters: Final = counters
@@ -159,6 +160,7 @@ class Echo:
         self._is_expected = is_expected
         self._awaited = b""  # the sent frame whose echo may still arrive
         self._matched = 0  # number of its bytes echoed so far
+        self._noise_allowed = 0  # number of other bytes that may still precede it
 
     @property
     def is_expected(self) -> bool:
@@ -172,12 +174,20 @@ class Echo:
         """
         self._matched = 0
         self._awaited = frame if self._is_expected or is_unlike_answer else b""
+        # A missed echo of a write would confirm or repeat it, so allow any noise that is too short to be the
+        # damaged echo itself.
+        self._noise_allowed = GLITCH_BYTES if is_unlike_answer else len(frame) - GLITCH_BYTES
 
     def strip(self, data: bytes) -> bytes:
         """Return `data` without the echo. A partial match is buffered until it completes or diverges."""
-        awaited, matched = self._awaited, self._matched
-        if not awaited:
+        if not self._awaited:
             return data
+        noise = b"" if self._matched else data[: self._noise_allowed].partition(self._awaited[:1])[0]
+        self._noise_allowed -= len(noise)
+        return noise + self._strip_start(data[len(noise) :])
+
+    def _strip_start(self, data: bytes) -> bytes:
+        awaited, matched = self._awaited, self._matched
         size = min(len(data), len(awaited) - matched)
         if awaited.startswith(data[:size], matched):
             self._matched = matched + size
