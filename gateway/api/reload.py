@@ -43,6 +43,7 @@ def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route |
         if probe not in tuple(Probing):
             raise ApiError(400, f"probe: found {probe!r:.40}, expected one of {', '.join(Probing)}")
         result = await configuration.snapshot(Probing(probe))
+        result = msgspec.structs.replace(result, main_file=configuration.main_file.absolute().as_uri())
         return await worker.run(lambda: json_response(result))
 
     return (

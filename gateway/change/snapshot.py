@@ -96,6 +96,7 @@ class GatewaySnapshot(msgspec.Struct, frozen=True, kw_only=True):
     illness: str = ""  # why `/healthz` fails
     # describes the missing members; None if the gateway is not in a cluster
     cluster_trouble: str | None = None
+    main_file: str = ""  # the configuration's main file as a `file:` URI; empty if unknown
 
     @property
     def run(self) -> str:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Final
+from urllib.parse import unquote_to_bytes
 
 import click
 import msgspec
@@ -18,9 +20,12 @@ RELOAD_TIMEOUT_S: Final = (
 
 
 @click.command()
+@click.argument("config", type=click.Path(path_type=Path), required=False, metavar="[DIR]")
 @state_option()
-def reload(state: Path | None) -> None:
+def reload(config: Path | None, state: Path | None) -> None:
     """Apply the edited configuration to the running gateway.
+
+    DIR selects the gateway that was started with this configuration.
 
     Links and uplinks that did not change keep running. If the configuration has errors, they are printed,
     the previous one stays in use, and the exit code is 78.
@@ -29,7 +34,9 @@ def reload(state: Path | None) -> None:
     from gateway.terminal.control_client import NoGatewayError, call
     from gateway.terminal.locate import find_state_dir
 
-    if state is None:  # fixes the choice: the installed gateway must not stand in for a stopped local one
+    if config is not None:
+        state = _find_gateway(config, state)
+    elif state is None:  # fixes the choice: the installed gateway must not stand in for a stopped local one
         find_state_dir(may_skip_local=False)
     missing = "the running gateway is too old for this command: send it SIGHUP"
     try:
@@ -42,6 +49,51 @@ def reload(state: Path | None) -> None:
     echo("configuration applied")
     if notice:
         echo(notice)
+
+
+def _find_gateway(config: Path, state: Path | None) -> Path:
+    """Return the state directory of the only gateway that runs `config`. Raises `GatewayError`."""
+    from gateway.config.files import main_file
+    from gateway.terminal.locate import candidate_states
+
+    requested = _resolve_directory(main_file(config))
+    matches, others = [], []
+    for candidate in [state] if state else candidate_states():
+        try:
+            running = _running_file(candidate)
+        except GatewayError as error:
+            others.append(f"{candidate}: {error}")
+            continue
+        if running == requested:
+            matches.append(candidate)
+        else:
+            others.append(f"{candidate}: runs {running}")
+    if len(matches) == 1:
+        return matches[0]
+    problem = "several gateways that run" if matches else "no gateway that runs"
+    places = "".join(f"\n  {place}" for place in matches or others)
+    raise GatewayError(f"found {problem} {requested}:{places}\nSelect one with `gateway reload --state DIR`.")
+
+
+def _running_file(state: Path) -> Path:
+    """Return the main configuration file of the gateway in `state`. Raises `GatewayError`."""
+    from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot
+    from gateway.terminal.control_client import call
+    from gateway.terminal.locate import connection_error
+
+    if reason := connection_error(state):
+        raise GatewayError(reason)
+    too_old = "too old to report its configuration"
+    body = call("GET", SNAPSHOT_PATH, state, {}, missing=too_old)
+    uri = msgspec.json.decode(body, type=GatewaySnapshot).main_file
+    if not uri:
+        raise GatewayError(too_old)
+    return _resolve_directory(Path(os.fsdecode(unquote_to_bytes(uri.removeprefix("file://")))))
+
+
+def _resolve_directory(file: Path) -> Path:
+    """Resolve all symbolic links except the file itself, which several sites may share."""
+    return file.parent.resolve() / file.name
 
 
 def require_applied(body: bytes) -> str:

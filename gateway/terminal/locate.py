@@ -102,6 +102,14 @@ def find_state_dir(*, may_skip_local: bool = True) -> Path:
     return Path(cache[_CHOICE_KEY])
 
 
+def candidate_states() -> list[Path]:
+    """Return $GATEWAY_STATE, or else the local state, those of this user's gateways, and the service's."""
+    if selected := selected_state():
+        return [selected]
+    running, _ = _running_elsewhere()
+    return list(dict.fromkeys([state_directory().resolve(), *running, INSTALLED_STATE.resolve()]))
+
+
 def connection_error(state: Path) -> str:
     """Return why the control socket in `state` cannot be opened, or an empty string if it can."""
     try:

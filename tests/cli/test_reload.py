@@ -3,8 +3,10 @@
 import subprocess
 import sys
 
+import pytest
 import yaml
 
+from gateway.disk.running_gateways import register
 from gateway.terminal import locate
 from tests.cli.command_rig import run
 
@@ -33,6 +35,29 @@ def test_the_installed_gateway_is_not_reloaded_instead_of_a_stopped_one(
     result = run("reload")
     assert result.returncode == 1
     assert "no gateway is responding" in result.stderr
+
+
+@pytest.mark.parametrize("path", ["linked", "linked/gateway.yaml"])
+def test_a_configuration_selects_the_gateway_that_runs_it(site, empty_machine, tmp_path, monkeypatch, path):
+    monkeypatch.setenv("GATEWAY_REGISTRY", str(tmp_path / "registry"))
+    register(site.gateway.state)
+    (tmp_path / "state").mkdir()  # of a stopped gateway
+    (tmp_path / "linked").symlink_to(site.gateway.config_dir)
+    result = run("reload", path)
+    assert (result.returncode, result.stdout) == (0, "configuration applied\n")
+    assert run("reload", path, "--state", "state").returncode == 1
+
+
+def test_a_gateway_with_another_configuration_is_not_reloaded(site, tmp_path):
+    file = site.gateway.config_dir / "gateway.yaml"
+    original = file.read_text()
+    (tmp_path / "gateway.yaml").symlink_to(file)  # sites can share a main file, and include different ones
+    file.write_text(original.replace("total:", "sum:"))
+    result = site.run("reload", tmp_path)
+    file.write_text(original)
+    assert result.returncode == 1
+    assert f"runs {file}" in result.stderr
+    assert "d1/total" in site.run("read", "d1/*").stdout
 
 
 def test_a_change_that_needs_a_restart_is_named(site):
