@@ -75,6 +75,7 @@ class _TablePrinter:
         self._day = ""
         self._name = ""
         self._width = 0
+        self._number_widths: dict[str, int] = {}  # by aggregate; fitted to the first page
 
     def show(self, page: HistoryAnswer, row: Row) -> None:
         if not self._width:
@@ -83,8 +84,9 @@ class _TablePrinter:
             width_max = _SPAN_NAME_WIDTH_MAX if is_spans else _NAME_WIDTH_MAX
             self._width = min(max(map(len, names), default=8), width_max)
             if is_spans:
+                self._number_widths = _number_widths(page)
                 titles = ("mean", "min", "max", *_additional_aggregates(row))
-                numbers = "".join(f" {title:>{_width(title)}}" for title in titles)
+                numbers = "".join(f" {title:>{self._number_width(title)}}" for title in titles)
                 self._print(Text(f"{'time':<13}{'tag':<{self._width}}{numbers}  count  good", style="bold"))
         moment = _local(row.time if isinstance(row, ValueRow) else row.from_)
         day = f"{moment:%A, %Y-%m-%d %Z}"
@@ -116,9 +118,9 @@ class _TablePrinter:
         return text
 
     def _span(self, moment: datetime.datetime, row: SpanRow) -> Text:
-        aggregates = {"mean": row.mean, "min": row.min, "max": row.max, **_additional_aggregates(row)}
         numbers = "".join(
-            f" {_format_number(number):>{_width(title)}}" for title, number in aggregates.items()
+            f" {_format_number(number):>{self._number_width(title)}}"
+            for title, number in _aggregates(row).items()
         )
         share = f"{row.good:.0%}" if row.good in {0.0, 1.0} else f"{min(max(row.good, 0.001), 0.999):.1%}"
         style = "" if row.good == 1.0 else "yellow" if row.good else "dim"
@@ -127,6 +129,9 @@ class _TablePrinter:
         if row.good == 1.0 and isinstance(row.quality, str) and row.quality != "good":
             line, style = f"{line.rstrip()}  {row.quality}", "yellow"
         return Text(line.rstrip(), style=style)
+
+    def _number_width(self, title: str) -> int:
+        return max(_NUMBER_WIDTH, len(title), self._number_widths.get(title, 0))
 
     def _print(self, text: Text) -> None:
         self._console.print(text, soft_wrap=True, highlight=False)
@@ -166,8 +171,18 @@ def _fit(name: str, width: int) -> str:
     return f"{name:<{width}}" if len(name) <= width else f"…{name[-width + 1 :]}"
 
 
-def _width(title: str) -> int:
-    return max(_NUMBER_WIDTH, len(title))
+def _aggregates(row: SpanRow) -> dict[str, float | None]:
+    return {"mean": row.mean, "min": row.min, "max": row.max, **_additional_aggregates(row)}
+
+
+def _number_widths(page: HistoryAnswer) -> dict[str, int]:
+    """Return the length of the longest number of each aggregate."""
+    widths: dict[str, int] = {}
+    for row in page.rows:
+        if isinstance(row, SpanRow):
+            for title, number in _aggregates(row).items():
+                widths[title] = max(widths.get(title, 0), len(_format_number(number)))
+    return widths
 
 
 def _format_number(number: float | None) -> str:

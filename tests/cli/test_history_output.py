@@ -87,6 +87,11 @@ def test_large_numbers_keep_their_digits_from_the_response_to_the_output(number:
     assert table(pages([value(0, number)]))[-1].split()[2] == str(number)
 
 
+def test_columns_widen_for_large_numbers() -> None:
+    head, _, small, large = table(pages([SPAN, msgspec.structs.replace(SPAN, min=-(2**40))], every_s=60))
+    assert len(small) == len(large) == len(f"{head} rpm")
+
+
 def test_jsonl_and_csv_contain_every_field(capsys: pytest.CaptureFixture[str]) -> None:
     out = io.StringIO()
     assert write_jsonl(iter(pages(ROWS)), None, out) == 4
