@@ -152,7 +152,8 @@ class ConsoleServer:
         """Report the failure, and keep running: the gateway may roll back to the previous address."""
         if not self._url:
             raise GatewayError(
-                f"the console {message}; choose another address with `console: listen` or --listen"
+                f"the console {message}; choose another address with `console: listen` in the "
+                "configuration, or with `gateway console --listen`"
             )
         if message != self._listen_error:
             _log.error("the console cannot listen", extra={"reason": message})
