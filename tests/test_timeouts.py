@@ -29,6 +29,7 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setattr(module, "time", fake)
     monkeypatch.setattr(module, "range", fake.work, raising=False)
     monkeypatch.setattr(module, "_measured", [1.0, float("-inf")])
+    monkeypatch.setattr(module, "_WORKERS_PER_CORE", 0)
     return fake
 
 
@@ -43,6 +44,13 @@ def test_timeout_scales_with_slowness(machine: Machine) -> None:
 def test_fast_machine_does_not_shorten_timeouts(machine: Machine) -> None:
     machine.piece_s /= 10
     assert slowness() == 1
+
+
+def test_a_quiet_moment_does_not_hide_other_workers(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "_WORKERS_PER_CORE", 3)
+    assert slowness() == 3
 
 
 def test_deadline_is_extended_when_the_machine_slows_down(machine: Machine) -> None:

@@ -7,6 +7,7 @@ covers both a slow CPU and a shared one.
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections.abc import Awaitable
 from typing import Final, TypeVar
@@ -17,6 +18,10 @@ _CALIBRATION_STEPS: Final = 1_000_000  # additions that take _CALIBRATION_S on t
 _CALIBRATION_S: Final = 0.035
 _REMEASURE_S: Final = 5.0  # the factor is measured again after this time
 _MARGIN: Final = 3  # the load may increase while a test waits
+# One measurement may fall into a quiet moment, but the other workers will continue.
+_WORKERS_PER_CORE: Final = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")) // len(
+    os.sched_getaffinity(0)
+)
 _measured: list[float] = [1.0, float("-inf")]  # the factor and the time of its measurement
 
 
@@ -29,7 +34,7 @@ def slowness() -> float:
         for number in range(_CALIBRATION_STEPS):
             total += number
         ended = time.monotonic()
-        factor = max(1.0, (ended - started) / _CALIBRATION_S)
+        factor = max(1.0, _WORKERS_PER_CORE, (ended - started) / _CALIBRATION_S)
         _measured[:] = factor, ended
     return factor
 

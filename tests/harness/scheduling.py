@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import shlex
+import sys
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import pytest
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
+
+# Its many short tests share no fixture. They are distributed singly at the end, so that no worker is idle.
+DIVIDED_FILE: Final = "tests/matrix/test_plant_matrix.py"
 
 
 def slow_files() -> list[str]:
@@ -21,11 +27,23 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Move the slow files to the front. The others keep their order, to share their packages' fixtures."""
     if hasattr(config, "workerinput"):
         ranks = {name: rank for rank, name in enumerate(slow_files())}
+        ranks[DIVIDED_FILE] = sys.maxsize
         items.sort(key=lambda item: ranks.get(item.nodeid.partition("::")[0], len(ranks)))
+
+
+def pytest_xdist_setupnodes(specs: Sequence[Any]) -> None:
+    """Give each local worker its own share of the CPU."""
+    for spec in specs:
+        if spec.popen and not spec.python:
+            spec.python = shlex.join([sys.executable, "-IS", str(Path(__file__).with_name("own_session.py"))])
 
 
 class FilesWithoutRetry(LoadFileScheduling):
     """Like `--dist loadfile`, which would run a test again after it has crashed its worker."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        file = super()._split_scope(nodeid)
+        return nodeid if file == DIVIDED_FILE else file
 
     def remove_node(self, node: WorkerController) -> str | None:
         """Return the test that crashed the worker, if any, and give the tests after it to other workers."""

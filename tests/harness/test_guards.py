@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from tests.harness.connections import ConnectionGuard
-from tests.harness.scheduling import slow_files
+from tests.harness.scheduling import DIVIDED_FILE, slow_files
 from tests.peers import require
 from tests.source_files import ROOT
 
@@ -24,7 +24,7 @@ def test_guard_accepts_only_loopback():
 
 
 def test_slow_files_exist():
-    assert [name for name in slow_files() if not (ROOT / name).is_file()] == []
+    assert [name for name in (*slow_files(), DIVIDED_FILE) if not (ROOT / name).is_file()] == []
 
 
 def test_basic_test_may_use_only_peers_from_pypi():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 
@@ -33,6 +34,18 @@ def test_skipped_peer_test_fails_the_session_in_ci(tmp_path, ci, workers, expect
     assert "peer tests: 1 ran, 2 skipped (1 x no such peer, 1 x peer x exists only for x86-64)" in output
     assert re.findall(r"did not run: .*::(\w+)", output) == ["test_that_skips"] * expected
     assert code == expected, output
+
+
+SESSION = """
+import os
+
+def test_session(): assert os.getsid(0) not in (OUTER, os.getpid())
+"""
+
+
+def test_a_worker_has_its_own_session_without_leading_it(tmp_path):
+    code, output = run_pytest(tmp_path, SESSION.replace("OUTER", str(os.getsid(0))), "-n1")
+    assert code == 0, output
 
 
 TIERS = """

@@ -363,7 +363,8 @@ class Plant:
 
     def findings(self) -> dict[str, str]:
         """Return the reason of each component that is degraded or down."""
-        return {item.id: item.reason for item in self.gateway.status.status().components if item.is_finding}
+        verdicts = self.gateway.status.model.report().verdicts  # cheaper than the whole status
+        return {item.facts.id: item.reason for item in verdicts if item.state.value in {"degraded", "down"}}
 
     def progress(self) -> dict[str, int]:
         """Return how many distinct items each peer has exchanged with the gateway."""
