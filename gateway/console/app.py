@@ -27,6 +27,7 @@ from gateway.api.management.gateway_link import (
 from gateway.api.management.openapi import merge_routes
 from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import (
+    FORMS_TIMEOUT_S,
     NEXT_CHUNK_HEADER,
     AlarmCounts,
     Catalogue,
@@ -224,7 +225,7 @@ class ConsoleApp:
                 body=body,
                 content_type=request.headers.get("content-type", ""),
                 if_match=request.headers.get("if-match", ""),
-                within_s=BACKUP_TIMEOUT_S if path.startswith("restore") else RESPONSE_TIMEOUT_S,
+                within_s=_response_timeout_s(path),
                 connected_ns=since if (since := connected_ns(request.scope)) > self.listens_since_ns else 0,
             )
         if path == "reset" and reply.code == 202 and self._tls.info is not None:
@@ -305,3 +306,10 @@ def _to_api_error(request: Request, error: Exception) -> ApiError:
         return ApiError(error.status_code, f"no route for {request.method} on this path", headers=headers)
     # the web server logs the exception
     return ApiError(500, "internal error: see the console's log for details")
+
+
+def _response_timeout_s(path: str) -> float:
+    """Return how long to wait for the gateway. Giving up cancels its work, so a retry would fail too."""
+    if path.startswith("restore"):
+        return BACKUP_TIMEOUT_S
+    return RESPONSE_TIMEOUT_S + (FORMS_TIMEOUT_S if path == "config/forms" else 0)

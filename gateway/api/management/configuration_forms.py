@@ -9,13 +9,12 @@ from typing import Final
 import msgspec
 
 from gateway.aio.children import python_command, run_child
+from gateway.api.management.wire import FORMS_TIMEOUT_S
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.role import Role
 
 _log = logging.getLogger("gateway.management")
-
-_TIMEOUT_S: Final = 120
 
 
 class _Errors(msgspec.Struct):
@@ -48,9 +47,9 @@ class FormDescriptions:
 async def _describe() -> bytes:
     command = python_command("-m", "gateway.pipeline.plan.form_descriptions", niceness=5)
     try:
-        child = await run_child(command, timeout_s=_TIMEOUT_S, stderr=None)
+        child = await run_child(command, timeout_s=FORMS_TIMEOUT_S, stderr=None)
     except OSError as error:
-        reason = str(error) or f"it took more than {_TIMEOUT_S} s"
+        reason = str(error) or f"it took more than {FORMS_TIMEOUT_S:g} s"
         raise ApiError(503, f"cannot describe the forms: {reason}") from error
     if child.returncode:
         raise ApiError(500, f"cannot describe the forms: exit code {child.returncode}; see the gateway's log")
