@@ -1,4 +1,4 @@
-"""Backports of two asyncio fixes from newer Python versions, applied to the whole process."""
+"""Patches for the whole process that make asyncio behave alike in all supported Python versions."""
 
 from __future__ import annotations
 
@@ -42,9 +42,39 @@ class TaskGroup(asyncio.TaskGroup):
                 parent.uncancel()
 
 
+def shield(arg: Awaitable[T]) -> asyncio.Future[T]:
+    """`asyncio.shield` as it was before Python 3.14.
+
+    Once a waiter is cancelled, the 3.14 version logs the exception of `arg` as unhandled, even if other code
+    handles it. A shared request to a dead device would then log a traceback.
+    """
+    inner = asyncio.ensure_future(arg)
+    if inner.done():
+        return inner
+    outer: asyncio.Future[T] = inner.get_loop().create_future()
+
+    def copy_outcome(_: object) -> None:
+        if inner.cancelled():
+            outer.cancel()
+            return
+        error = inner.exception()
+        if outer.cancelled():
+            return
+        if error is None:
+            outer.set_result(inner.result())
+        else:
+            outer.set_exception(error)
+
+    inner.add_done_callback(copy_outcome)
+    outer.add_done_callback(lambda _: inner.remove_done_callback(copy_outcome))
+    return outer
+
+
 def patch_asyncio() -> None:
-    """Patch the backports into `asyncio` for the whole process, if this Python version needs them."""
+    """Apply the patches that this Python version needs to `asyncio`, for the whole process."""
     if sys.version_info < (3, 12):
         vars(asyncio)["wait_for"] = wait_for
     if sys.version_info < (3, 13):
         vars(asyncio)["TaskGroup"] = TaskGroup
+    if sys.version_info >= (3, 14):
+        vars(asyncio)["shield"] = shield
