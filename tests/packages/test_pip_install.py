@@ -9,6 +9,7 @@ import re
 import shlex
 import subprocess
 import sys
+import sysconfig
 import tarfile
 import venv
 from pathlib import Path
@@ -20,6 +21,8 @@ from tests.packages.building import ROOT, only_match
 from tests.packages.demos import run_demo, run_plant_demo
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(600)]
+
+GIT_URL = f"git+file://localhost{quote(str(ROOT))}"  # older versions of pip require a host
 
 
 class Environment:
@@ -37,6 +40,13 @@ class Environment:
 
     def install(self, requirement: str) -> None:
         self.pip("--python", str(self.programs / "python"), "install", requirement)
+
+    def install_with_test_libraries(self, requirement: str) -> None:
+        """Install only the project, and let it import its dependencies from the tests' environment."""
+        libraries = only_match(self.programs.parent, "lib/*/site-packages")
+        (libraries / "test-libraries.pth").write_text(sysconfig.get_path("purelib"))
+        options = ("--no-deps", "--no-build-isolation", "--no-index", "--ignore-installed")
+        self.pip("--python", str(self.programs / "python"), "install", *options, requirement)
 
     def gateway(self, *args: str, code: int = 0) -> str:
         return self._run(str(self.programs / "gateway"), *args, code=code)
@@ -76,11 +86,17 @@ def test_sdist_runs_both_demos(python_files, tmp_path):
     run_plant_demo(environment.gateway)
 
 
+def test_install_from_git_creates_and_checks_a_site(tmp_path):
+    environment = Environment(tmp_path)
+    environment.install_with_test_libraries(f"edge-gateway @ {GIT_URL}")
+    assert f"Manual: {tmp_path}" in environment.gateway("--help")
+    environment.gateway("init", "site")
+    environment.gateway("check", "site")
+
+
 @pytest.mark.long
 def test_install_from_git_runs_both_demos(tmp_path):
     environment = Environment(tmp_path)
-    environment.install(
-        f"edge-gateway[all] @ git+file://localhost{quote(str(ROOT))}"
-    )  # older versions of pip require a host
+    environment.install(f"edge-gateway[all] @ {GIT_URL}")
     run_demo(environment.gateway)
     run_plant_demo(environment.gateway)
