@@ -38,6 +38,11 @@ settings.register_profile("unhurried", deadline=None, suppress_health_check=[Hea
 settings.load_profile("unhurried")
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Ignore a false warning: on Python 3.14, `gc.freeze` hides hypothesis's reference to its generator."""
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
+
+
 def pytest_collection(session: pytest.Session) -> None:
     """Disable garbage collection while tests are collected."""
     if not session.config.pluginmanager.has_plugin("dsession"):  # pytest-xdist's controller collects nothing

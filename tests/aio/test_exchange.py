@@ -25,6 +25,8 @@ from tests.timeouts import scaled_timeout
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"
 SHORT_S = 0.1
+# Reaches the cap before the limit of 100 interim responses or trailers that newer versions of Python have.
+LONG_FIELD = b"Padding: " + b"x" * 4000 + b"\r\n"
 
 
 def fetch(script: Script, *, timeout_s: float, context: ssl.SSLContext | None = None) -> bytes:
@@ -62,12 +64,12 @@ def test_a_trickling_tls_handshake_ends_at_the_deadline() -> None:
 @pytest.mark.parametrize(
     ("head", "piece"),
     [
-        (b"", b"HTTP/1.1 100 Continue\r\n\r\n"),
+        pytest.param(b"", b"HTTP/1.1 100 Continue\r\n" + LONG_FIELD + b"\r\n", id="interim responses"),
         (OK + b"\r\n", b"x"),
         (OK + b"Content-Length: 99999999999999999999\r\n\r\n", b"x"),
         (CHUNKED, b"1\r\nx\r\n"),
         (CHUNKED + b"ffffffffffff\r\n", b"x"),
-        (CHUNKED + b"0\r\n", b"Trailer: x\r\n"),
+        pytest.param(CHUNKED + b"0\r\n", LONG_FIELD, id="trailers"),
     ],
 )
 def test_an_endless_response_ends_at_the_cap(head: bytes, piece: bytes) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 
 import click
@@ -37,8 +38,13 @@ def test_text_passed_as_a_file_name_causes_no_traceback(
     monkeypatch.setattr("sys.argv", ["gateway", *words, "name,address,type\n" * 30])
     with pytest.raises(SystemExit) as end:
         main()
-    assert end.value.code == 1
-    assert "expected a name of at most 255 bytes" in capsys.readouterr().err
+    message = "".join(capsys.readouterr())
+    assert "name,address,type" in message
+    if sys.version_info >= (3, 14):  # pathlib treats the name like that of any missing file
+        assert end.value.code == (1 if words == ("test-maps",) else 78)
+    else:
+        assert end.value.code == 1
+        assert "expected a name of at most 255 bytes" in message
 
 
 def test_shelving_an_alarm_requires_a_reason() -> None:
