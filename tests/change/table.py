@@ -204,6 +204,9 @@ class Site(contextlib.ExitStack):
         }
         config["console"] = {"listen": unused_address(), "tls": "off"}
         config["fleet"] = {"ask": "1h"}
+        config["alarms"] = {
+            "own": False
+        }  # after 90 s, the idle recipients would get one about the fleet agent
 
     def start_console(self, gateway: Gateway) -> None:
         """Start a console for the gateway."""

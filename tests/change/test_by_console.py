@@ -33,8 +33,7 @@ from tests.timeouts import scaled_timeout, slowness
 
 pytestmark = pytest.mark.interop
 
-# The gateway waits beyond the deadline for first attempts. After 90 s, the alarm about the missing fleet
-# agent would go to the recipients, which must stay idle.
+# The gateway waits beyond the deadline for first attempts.
 DEADLINE_S_MAX = 15
 
 

@@ -19,6 +19,7 @@ from tests.system.waiting import LOOPBACK, Background
 from tests.system.wire import Wire
 
 RECOVERY_S: Final = 30.0  # for a member to start on a busy machine, and for an election
+KINDS_MIN: Final = 4  # a run on a slow machine continues until it has injected this many kinds of faults
 Fault: TypeAlias = Callable[[float], None]  # the argument is the approximate duration in seconds
 
 
@@ -47,7 +48,7 @@ class FaultInjector:
         """
         ends = time.monotonic() + seconds
         kinds: list[Fault] = []
-        while time.monotonic() < ends:
+        while time.monotonic() < ends or len(self.counts) < KINDS_MIN:
             if not kinds:
                 kinds = [
                     self.kill_leader, self.kill_one, self.kill_all, self.hold_leader, self.cut_off_leader,

@@ -29,6 +29,8 @@ from tests.system.waiting import LOOPBACK, until
 from tests.timeouts import Deadline, scaled_timeout
 
 NAME: Final = "plant"
+# The `election` of a test that needs its leader to stay. A stalled disk would otherwise depose it.
+STABLE_ELECTION: Final = "10s"
 
 
 class Members:

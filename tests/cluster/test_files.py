@@ -16,6 +16,7 @@ from tests.cluster.member_rig import TcpProxy, cache_gateway
 from tests.cluster.members import Members
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(300)]
 KEY = "manual/press.pdf"
@@ -30,7 +31,9 @@ def cluster_command(
     gateway: Gateway, *arguments: str, within_s: float = 120
 ) -> subprocess.CompletedProcess[bytes]:
     command = [sys.executable, "-m", "gateway.cli.main", "cluster", *arguments, "--state", str(gateway.state)]
-    return subprocess.run(command, cwd=ROOT, capture_output=True, timeout=within_s, check=False)
+    return subprocess.run(
+        command, cwd=ROOT, capture_output=True, timeout=scaled_timeout(within_s), check=False
+    )
 
 
 def peak_kb(gateway: Gateway) -> int:
@@ -87,7 +90,7 @@ def test_every_member_has_the_complete_old_or_new_file(members: Members, tmp_pat
     folder = gateways[1].state / "cluster-files"
     until(lambda: any(path.suffix for path in folder.iterdir()), "a part is there")
     gateways[1].running.send_signal(signal.SIGKILL)
-    assert putting.wait(60)
+    assert putting.wait(scaled_timeout(60))
     gateways[1].running.wait()
     either = {hashlib.sha256(data).hexdigest() for data in (first, second)}
     assert stored_digest(gateways[2]) in either

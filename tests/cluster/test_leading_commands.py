@@ -9,8 +9,9 @@ import pytest
 
 from gateway.api.users.store import Role, UserStore
 from tests.cluster.member_rig import site
-from tests.cluster.members import Members
-from tests.console.console_process import CHROMIUM_ARGUMENTS, PASSWORD, Console
+from tests.cluster.members import STABLE_ELECTION, Members
+from tests.console.browser import running_chromium
+from tests.console.console_process import PASSWORD, Console
 from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
@@ -25,7 +26,7 @@ def test_command_is_executed_once_across_leader_changes(tmp_path: Path, backgrou
     plant = Plant(background)
     plant.start()
     with mosquitto(tmp_path) as broker:
-        members = Members(tmp_path / "members", site=site(plant, broker.port))
+        members = Members(tmp_path / "members", site=site(plant, broker.port), election=STABLE_ELECTION)
         station = PahoListener(broker.port, "plant/+/+/ack", name="station")
         try:
             members.start_all()
@@ -51,7 +52,7 @@ def test_command_is_executed_once_across_leader_changes(tmp_path: Path, backgrou
 
 def test_leadership_is_transferred_in_the_console(tmp_path: Path) -> None:
     """A faster test without a cluster is in tests/console/test_system_pages.py."""
-    members = Members(tmp_path)
+    members = Members(tmp_path, election=STABLE_ELECTION)
     try:
         members.start_all()
         hand_over(members)
@@ -62,29 +63,22 @@ def test_leadership_is_transferred_in_the_console(tmp_path: Path) -> None:
 
 def hand_over(members: Members) -> None:
     """Transfer leadership in a browser, using the leader's console."""
-    program = require("chromium")
-    require("playwright")
-    from playwright.sync_api import sync_playwright
-
     leader = members.leader()
     console = Console(members.gateways[leader])
     UserStore(console.gateway.state).add("anna", Role.ADMINISTRATOR, PASSWORD)
     console.start()
-    members.make_leader(leader)  # in case leadership has changed meanwhile
     try:
-        with sync_playwright() as playwright:
-            chromium = playwright.chromium
-            browser = chromium.launch(executable_path=program, args=CHROMIUM_ARGUMENTS)
+        with running_chromium() as browser:
             page = browser.new_page(base_url=console.url)
             page.goto("login?to=system/cluster")
             page.fill("[name=name]", "anna")
             page.fill("[name=password]", PASSWORD)
+            members.make_leader(leader)  # only the leader's page has the button
             page.click("button.main")
             button = page.get_by_role("button", name="Transfer leadership").last
             chosen = int(button.get_attribute("data-lead") or 0)
             button.click()
             page.wait_for_selector(f"text=leadership transfer to member {chosen}")
-            browser.close()
         until(lambda: members.leader() == chosen, f"member {chosen} leads")
     finally:
         console.kill()

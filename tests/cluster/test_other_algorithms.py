@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]  # each test starts a
 
 @pytest.mark.parametrize("algorithm", ["paxos", "zab"])
 def test_a_write_survives_the_death_of_the_leader(tmp_path: Path, algorithm: str) -> None:
-    members = Members(tmp_path, algorithm=algorithm, heartbeat="100ms", election="600ms")
+    members = Members(tmp_path, algorithm=algorithm, heartbeat="100ms", election="2s")
     try:
         members.start_all()
         first = members.leader()

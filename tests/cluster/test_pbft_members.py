@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from gateway.cluster.cli.store import change
-from tests.cluster.members import role
+from tests.cluster.members import STABLE_ELECTION, role
 from tests.cluster.pbft_members import CLIENT, PbftMembers
 from tests.cluster.workload import Workload
 from tests.system.process import no_tracebacks
@@ -94,7 +94,7 @@ def test_seven_members_survive_two_failures_and_then_two_others(
 
 def test_member_with_a_lost_disk_is_replaced_and_leadership_is_transferred(tmp_path: Path) -> None:
     """A quorum of operators must request the removal, each on their own gateway."""
-    members = PbftMembers(tmp_path)
+    members = PbftMembers(tmp_path, election=STABLE_ELECTION)
     try:
         members.start_all()
         asyncio.run(write(members, b"42", *members.numbers, rounds=1))

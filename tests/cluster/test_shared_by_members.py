@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.cluster.member_rig import site
-from tests.cluster.members import Members
+from tests.cluster.members import STABLE_ELECTION, Members
 from tests.peers import mosquitto, require
 from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
@@ -37,7 +37,9 @@ def test_one_member_writes_and_all_have_the_documents(tmp_path: Path, background
     plant.setpoints[1, 100] = 50
     plant.start()
     with mosquitto(tmp_path) as broker:
-        members = Members(tmp_path / "members", site=shared_config(plant, broker.port))
+        members = Members(
+            tmp_path / "members", site=shared_config(plant, broker.port), election=STABLE_ELECTION
+        )
         cloud = Cloud(broker)
         try:
             members.start_all()

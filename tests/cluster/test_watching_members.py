@@ -26,7 +26,7 @@ SEEN = 100  # writes before each fault and after the last
 
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
 def test_watch_continues_on_another_member_when_its_member_is_killed(tmp_path: Path, algorithm: str) -> None:
-    times = {"heartbeat": "100ms", "election": "600ms"}
+    times = {"heartbeat": "100ms", "election": "2s"}
     members = (
         PbftMembers(tmp_path) if algorithm == "pbft" else Members(tmp_path, algorithm=algorithm, **times)
     )

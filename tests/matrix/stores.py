@@ -25,7 +25,7 @@ from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageSe
 from tests.certificates import Authority
 from tests.client.simulate.simulator import gateway as command
 from tests.cluster.member_rig import cache_gateway
-from tests.cluster.members import Members
+from tests.cluster.members import STABLE_ELECTION, Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.sites.site_processes import RealSites
 from tests.cluster.storage.storage_process import Metadata, Storage
@@ -141,7 +141,10 @@ class Cluster(Stores):
         self._objects: Final[dict[str, Content]] = {}
         routes: dict[tuple[int, int], MemberAddress] = {}
         self.members = members = Members(
-            folder, ways=lambda *pair: routes.get(pair), site={"storage": {"listen": f"{LOOPBACK}:0"}}
+            folder,
+            ways=lambda *pair: routes.get(pair),
+            site={"storage": {"listen": f"{LOOPBACK}:0"}},
+            election=STABLE_ELECTION,
         )
         for source, target in ((1, 3), (2, 3), (3, 1), (3, 2)):
             routes[source, target] = MemberAddress(LOOPBACK, self._add_proxy(members.addresses[target].port))

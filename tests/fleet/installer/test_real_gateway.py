@@ -23,7 +23,7 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.releases import launcher
 from gateway.fleet.releases.releases import Releases
 from gateway.fleet.rollout import Policy
-from tests.cluster.members import Members
+from tests.cluster.members import STABLE_ELECTION, Members
 from tests.firmware_bridge.simulator_command import simulated_board
 from tests.fleet.installer.sites import MAP, ImageMaker, JoinedSite
 from tests.fleet.installer.update_rig import config, start
@@ -187,10 +187,11 @@ def test_firmware_is_installed_on_the_simulated_board_and_rolled_back(
 
 
 def test_cluster_member_updates_only_while_the_others_are_online(tmp_path: Path) -> None:
-    members = Members(tmp_path / "cluster")
+    members = Members(tmp_path / "cluster", election=STABLE_ELECTION)
     try:
         members.start_all()
-        local, other = (number for number in members.numbers if number != members.leader())
+        leader = members.leader()
+        local, other = (number for number in members.numbers if number != leader)
         gateway = members.gateways[local]
         site = JoinedSite(
             Locations.from_state_dir(gateway.state, gateway.config_dir),

@@ -11,7 +11,7 @@ import pytest
 
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
-from tests.cluster.members import Members
+from tests.cluster.members import STABLE_ELECTION, Members
 from tests.cluster.storage.storage_process import Metadata, Storage
 from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.timeout(300)]
 
 @pytest.fixture
 def storages(tmp_path: Path) -> Iterator[list[Storage]]:
-    members = Members(tmp_path, site={"storage": {"listen": "127.0.0.1:0"}})
+    members = Members(tmp_path, site={"storage": {"listen": "127.0.0.1:0"}}, election=STABLE_ELECTION)
     members.start_all()
     platforms = [Storage(gateway) for gateway in members.gateways.values()]
     for platform in platforms:

@@ -21,6 +21,7 @@ from gateway.cluster.storage.applications.tokens import Claims, InvalidTokenErro
 from gateway.core.jwt import base64url
 from tests.cluster.storage.applications.application_rig import CLAIMS, KEY, NOW_S, verify_token
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 FOREIGN_KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
 PEER = Path(__file__).with_name("peer")
@@ -43,7 +44,7 @@ def by_jose(request: dict[str, Any]) -> dict[str, Any]:
         input=json.dumps({"keys": {"keys": []}, **request}),
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=scaled_timeout(60),
         check=True,
     )
     return json.loads(ran.stdout)

@@ -96,7 +96,7 @@ def test_recipe_is_released_at_both_sites_or_at_neither(plants: Plants) -> None:
     output = north.cluster("put", "released/bread", "8")
     assert "put is done" not in output
     plants.heal()
-    until(lambda: is_reached(north), "the link")
+    until(lambda: is_reached(north) and is_reached(south), "the link")
     until(
         lambda: north.cluster("get", "released/bread") == south.cluster("get", "released/bread"), "agreement"
     )
