@@ -1,4 +1,4 @@
-"""Fixtures for console tests: one plant for all tests, and a gateway, console and browser per module."""
+"""Fixtures for console tests: a plant, a gateway, a console and a browser for each module."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 
+from tests.console.browser import running_chromium
 from tests.console.complete_site import start_complete_site
-from tests.console.console_process import CHROMIUM_ARGUMENTS, Console, start_site
+from tests.console.console_process import Console, start_site
 from tests.peers import require
 from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
@@ -20,7 +21,7 @@ from tests.system.waiting import ROOT, Background, until
 from tests.timeouts import scaled_timeout
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def plant() -> Iterator[Plant]:
     """A simulated plant with counting registers that also stores written values."""
     background = Background()
@@ -30,7 +31,7 @@ def plant() -> Iterator[Plant]:
     background.close()
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def whole_site(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
     """A shared site, parts of which are broken on purpose.
 
@@ -59,14 +60,8 @@ def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 @pytest.fixture(scope="module")  # its event loop runs in this thread for as long as it exists
 def chromium() -> Iterator[Any]:
     """Debian's Chromium, headless."""
-    program = require("chromium")
-    require("playwright")
-    from playwright.sync_api import sync_playwright
-
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=program, args=CHROMIUM_ARGUMENTS)
+    with running_chromium() as browser:
         yield browser
-        browser.close()
 
 
 @pytest.fixture
@@ -79,7 +74,6 @@ def open_page(chromium: Any, console: Console) -> Iterator[Callable[..., Any]]:
 
     def open_as(name: str = "", path: str = "", **options: Any) -> Any:
         context = chromium.new_context(base_url=console.url, **options)
-        context.set_default_timeout(scaled_timeout(10) * 1000)
         contexts.append(context)
         if name:
             cookies = console.client(name).cookies

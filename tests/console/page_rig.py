@@ -1,4 +1,4 @@
-"""Browser scripts, timeouts and an API client for tests of console pages."""
+"""Browser scripts and an API client for tests of console pages."""
 
 from __future__ import annotations
 
@@ -24,8 +24,6 @@ RECORD_TEXTS: Final = """
   context.clearRect = function (...box) { drawn.clear(); clearRect.apply(this, box); };
   context.fillText = function (text, x, y) { drawn.set(text, y); fillText.call(this, text, x, y); };
 """
-
-WITHIN_MS = scaled_timeout(20) * 1000
 
 
 def drawn(page: Any, *texts: str) -> Any:

@@ -12,7 +12,7 @@ import pytest
 
 from gateway.api.users.store import UserStore
 from tests.console.console_process import Console
-from tests.console.page_rig import FIND, SCRIPT, WITHIN_MS
+from tests.console.page_rig import FIND, SCRIPT
 from tests.peers import require
 from tests.system.waiting import until
 
@@ -57,9 +57,9 @@ def test_main_and_login_pages_have_no_accessibility_violations(
     def check_page(path: str) -> None:
         page.goto(f"{console.url}/{path}")
         if page.locator("#clock").count():
-            page.wait_for_selector("#clock:has-text(':')", timeout=WITHIN_MS)
+            page.wait_for_selector("#clock:has-text(':')")
         # axe-core skips the configuration editor while it is loading
-        page.wait_for_selector("[aria-busy]", state="detached", timeout=WITHIN_MS)
+        page.wait_for_selector("[aria-busy]", state="detached")
         violations.extend(page.evaluate(FIND, rules))
 
     for path in ("", "alarms", "documents", *with_names):

@@ -7,7 +7,7 @@ import pytest
 from gateway.console.page_list import all_parts
 from tests.console.complete_site import start_complete_site
 from tests.console.form_rig import FORM, fill, run_test
-from tests.console.page_rig import SCRIPT, WITHIN_MS
+from tests.console.page_rig import SCRIPT
 from tests.dead_port import dead_port
 from tests.peers import require
 from tests.system.waiting import until
@@ -58,12 +58,12 @@ class Audit:
     def open(self, path):
         self.page.goto(path or "./")
         if self.page.locator("#clock").count():
-            self.page.wait_for_selector("#clock:has-text(':')", timeout=WITHIN_MS)
+            self.page.wait_for_selector("#clock:has-text(':')")
 
     def check(self, label):
         """Check what is on the screen: light on a desktop, then dark on a phone."""
         page = self.page
-        page.wait_for_function("() => !document.querySelector('[aria-busy]')", timeout=WITHIN_MS)
+        page.wait_for_function("() => !document.querySelector('[aria-busy]')")
         found = page.evaluate(VIOLATIONS, None)
         page.emulate_media(color_scheme="dark")
         found += [f"dark: {text}" for text in page.evaluate(VIOLATIONS, ["color-contrast"])]

@@ -10,7 +10,6 @@ import pytest
 from tests.console.console_process import Console
 from tests.system.plant import Plant
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 COUNT_TONES = """
@@ -31,7 +30,6 @@ def console(whole_site: Console) -> Console:
 def test_alarm_is_raised_acknowledged_shelved_and_cleared(
     open_page: Callable[..., Any], plant: Plant, console: Console
 ) -> None:
-    limit_ms = scaled_timeout(15) * 1000
     page = open_page("otto", "alarms")
     page.add_init_script(COUNT_TONES)
     page.clock.install()
@@ -46,13 +44,13 @@ def test_alarm_is_raised_acknowledged_shelved_and_cleared(
     assert tones_in_five_seconds() == 0
     plant.setpoints[1, 100] = 180
     row = page.locator(".alarm", has_text="Set-point of the oven above 150")
-    row.wait_for(timeout=limit_ms)
+    row.wait_for()
     until(lambda: page.title().startswith("(1) Alarms"), "the number in the title")
     assert "180 °C, limit 150" in row.text_content()
     assert tones_in_five_seconds() == 2
 
     row.get_by_role("button", name="Acknowledge").click()
-    page.locator(".alarm", has_text="active, acknowledged").wait_for(timeout=limit_ms)
+    page.locator(".alarm", has_text="active, acknowledged").wait_for()
     until(lambda: page.title().startswith("Alarms"), "no number in the title")
     assert tones_in_five_seconds() == 0
     assert console.gateway.audit("alarms")[-1]["by"] == "otto"
@@ -66,12 +64,12 @@ def test_alarm_is_raised_acknowledged_shelved_and_cleared(
     page.fill("[name=why]", "Valve V3 is <b>open</b>")
     page.click("#act button.main")
     silenced = page.locator(".silenced", has_text="shelved until")
-    silenced.wait_for(timeout=limit_ms)
+    silenced.wait_for()
     assert "Valve V3 is <b>open</b>" in silenced.text_content()
 
     silenced.get_by_role("button", name="Unshelve").click()
     plant.setpoints[1, 100] = 20
-    page.wait_for_selector("text=No active alarms", timeout=limit_ms)
+    page.wait_for_selector("text=No active alarms")
 
     def rows() -> int:
         page.goto("alarms/history")
@@ -84,7 +82,7 @@ def test_viewer_sees_alarms_but_has_no_actions(open_page: Callable[..., Any], pl
     plant.setpoints[1, 100] = 180
     try:
         page = open_page("vera", "alarms")
-        page.locator(".alarm").wait_for(timeout=scaled_timeout(15) * 1000)
+        page.locator(".alarm").wait_for()
         assert page.locator("main .alarm button").count() == 0
         page.goto("tags/oven/sp")
         assert page.locator("#tag-alarms .notice.bad", has_text="above 150").count() == 1

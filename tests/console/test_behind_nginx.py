@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from tests.console.console_process import PASSWORD
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 TABS = 9
@@ -37,7 +36,6 @@ def test_nine_tabs_update_live_under_nginx_path_prefix(below: str, chromium: Any
         tab.wait_for_function(
             "([cell, before]) => Number(cell.textContent) > Number(before)",
             arg=[value.element_handle(), value.text_content()],
-            timeout=scaled_timeout(20) * 1000,
         )
     first.click("[data-name='oven/sp'] a")
     first.wait_for_selector("h1")

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from tests.console.console_process import Console, start_site
-from tests.console.page_rig import WITHIN_MS
 from tests.system.plant import Plant
 
 pytestmark = pytest.mark.interop
@@ -35,7 +34,6 @@ def test_lock_dialog_and_login_page_show_blocked_horn_notice(
     open_page: Callable[..., Any], console: Console
 ) -> None:
     page = open_page("vera")
-    page.set_default_timeout(WITHIN_MS)
     page.add_init_script(BLOCK_SOUND)
     page.reload()
     page.wait_for_selector("#clock:has-text(':')")

@@ -124,7 +124,7 @@ def test_own_connection_is_closed_by_a_reload(console, erik):
             main = console.gateway.config_dir / "gateway.yaml"
             main.write_text(main.read_text().replace("200ms", "250ms"))
             console.gateway.reload()
-            connection.settimeout(10)
+            connection.settimeout(scaled_timeout(10))
             while connection.recv(1000):
                 pass
     assert erik("POST", path, {}).code == 404
@@ -170,10 +170,10 @@ def test_value_is_picked_and_named_with_the_keyboard(open_page, erik, meter):
         "Druck-ö": {"at": "hr:4", "type": "float32", "order": "CDAB", "unit": "<b>: bar"},
         "hr10": {"at": "hr:10", "type": "string", "length": 12, "order": "ABCD"},
     }
-    assert page.locator(".cell.configured").count() == 2
+    until(lambda: page.locator(".cell.configured").count() == 2, "two configured cells")
     page.reload()
     page.click("[data-node='hr:10'] [data-column='uint16 AB']")
-    assert page.locator(".cell.configured").count() == 2
+    until(lambda: page.locator(".cell.configured").count() == 2, "two configured cells")
     assert page.input_value("#browse-picks [name=name]") == "hr10-2"
 
 
@@ -187,7 +187,7 @@ def test_page_changes_to_the_running_link_after_apply(open_page, console, erik, 
         page.click("#browse-add")
         page.click("#browse-apply")
         page.click("#review-dialog button.main")
-        page.wait_for_selector("#draft-bar[data-state=applied]", timeout=scaled_timeout(60) * 1000)
+        page.wait_for_selector("#draft-bar[data-state=applied]")
         page.wait_for_selector("#browse-help:has-text('The running link meter')")
         page.wait_for_selector("[data-node='hr:0']:not(.old) .configured:has-text('230.1')")
         assert console.gateway.link("meter")["reconnects_total"] == 0

@@ -14,7 +14,6 @@ from tests.console.form_rig import apply_draft, fill, run_test, save
 from tests.features.alarms.notifications.mail_rig import ANNA, serving
 from tests.system.listeners import PahoListener
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 __all__ = ["broker", "meter"]
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
@@ -43,7 +42,6 @@ def site(tmp_path):
 def page(site, chromium):
     """The overview of a new gateway, after its first administrator was created."""
     context, errors = chromium.new_context(), []
-    context.set_default_timeout(scaled_timeout(10) * 1000)
     page = context.new_page()
     page.on("pageerror", lambda error: errors.append(str(error)))
     page.goto(re.search(ADDRESS, site.printed)[0])

@@ -82,18 +82,14 @@ def apply(page: Any) -> None:
     page.click("dialog button:text-is('Apply')")
 
 
-def timeout_ms(seconds: float) -> float:
-    return scaled_timeout(seconds) * 1000
-
-
 def test_error_is_shown_at_its_line(open_page: Callable[..., Any], oven: Path) -> None:
     page = open_oven(open_page("erik", "configuration"))
     type_after(page, "unit: 1", "\nlnk: plc")
-    error = page.wait_for_selector("#faults button", timeout=timeout_ms(15))
+    error = page.wait_for_selector("#faults button")
     assert error.text_content().startswith("devices/oven.yaml:5:5: found unknown key 'lnk'")
     assert page.locator(".cm-lintRange-error").text_content() == "lnk"
     page.click("#undo-file")
-    page.wait_for_selector("#verdict:has-text('No errors')", timeout=timeout_ms(15))
+    page.wait_for_selector("#verdict:has-text('No errors')")
     for line, typed, offered, expected in (
         ("unit: 1", "\ndem", "demote", "demote: "),
         ("count:", "\nr3: {at: 'hr:3', scan: n", "normal", "scan: normal"),  # defined in another file
@@ -102,9 +98,9 @@ def test_error_is_shown_at_its_line(open_page: Callable[..., Any], oven: Path) -
     ):
         type_after(page, line, typed)
         if offered:
-            page.click(f".cm-tooltip-autocomplete li:has-text('{offered}')", timeout=timeout_ms(15))
+            page.click(f".cm-tooltip-autocomplete li:has-text('{offered}')")
         assert page.locator(".cm-line", has_text=expected).count() == 1
-    page.wait_for_selector("#faults button:has-text('<script>alert(1)</script>')", timeout=timeout_ms(15))
+    page.wait_for_selector("#faults button:has-text('<script>alert(1)</script>')")
     page.click("#undo-file")
     assert oven.read_text() == OVEN
 
@@ -158,13 +154,13 @@ def test_confirmed_change_is_kept_with_its_comments(
     page = open_oven(open_page("erik", "configuration"))
     type_after(page, "count:", "\nr2: {at: 'hr:2', type: uint16}  # new")
     page.click("#review")
-    page.wait_for_selector("dialog li:has-text('1 tag added')", timeout=timeout_ms(15))
+    page.wait_for_selector("dialog li:has-text('1 tag added')")
     assert page.locator("dialog ins", has_text="# new").count() == 1
     page.click("dialog button:text-is('Apply')")  # the browser confirms a healthy change
-    page.wait_for_selector("#revisions td:has-text('erik')", timeout=timeout_ms(15))
+    page.wait_for_selector("#revisions td:has-text('erik')")
     assert oven.read_text() == OVEN + "      r2: {at: 'hr:2', type: uint16}  # new\n"
     tags = open_page("vera", "tags")
-    tags.wait_for_selector("text=r2", timeout=timeout_ms(15))
+    tags.wait_for_selector("text=r2")
 
 
 def test_editor_reports_read_only_configuration(open_page: Callable[..., Any]) -> None:
@@ -217,12 +213,12 @@ def test_second_concurrent_editor_merges_changes_and_resolves_conflict(
     type_after(first, "uint32", "  # of Anna")
     type_after(first, "devices:", "  # all of them")
     apply(first)
-    first.click("button:text-is('Confirm')", timeout=timeout_ms(15))
+    first.click("button:text-is('Confirm')")
     until(lambda: "# of Anna" in oven.read_text(), "her version")
-    first.wait_for_selector("#revisions td:has-text('anna')", timeout=timeout_ms(15))
+    first.wait_for_selector("#revisions td:has-text('anna')")
 
     apply(second)  # 409
-    second.click("button:has-text('Compare versions')", timeout=timeout_ms(15))
+    second.click("button:has-text('Compare versions')")
     second.wait_for_selector(
         "dialog p:has-text('anna changed this file too. One conflict needs your choice')"
     )
@@ -236,12 +232,10 @@ def test_second_concurrent_editor_merges_changes_and_resolves_conflict(
     second.click("dialog .conflict label:has-text('Theirs')")
     use.click()
     apply(second)
-    second.click("button:text-is('Confirm')", timeout=timeout_ms(15))
+    second.click("button:text-is('Confirm')")
     expected = OVEN.replace("devices:", "devices:  # all of them").replace("unit: 1", "unit: 1  # the first")
     until(lambda: oven.read_text() == expected.replace("uint32}", "uint32}  # of Anna"), "both versions")
-    second.wait_for_selector(
-        "#notices:not(:has-text('pending confirmation'))", state="attached", timeout=timeout_ms(15)
-    )
+    second.wait_for_selector("#notices:not(:has-text('pending confirmation'))", state="attached")
 
 
 def test_unconfirmed_change_rolls_back_after_connection_loss(
@@ -250,7 +244,7 @@ def test_unconfirmed_change_rolls_back_after_connection_loss(
     page = open_oven(open_page("erik", "configuration"))
     type_after(page, "unit: 1", "0")
     page.click("#review")
-    option = page.wait_for_selector("dialog [name=within] option", state="attached", timeout=timeout_ms(15))
+    option = page.wait_for_selector("dialog [name=within] option", state="attached")
     option.evaluate("option => { option.value = '5'; }")
     page.get_by_label("Confirm automatically").uncheck()
     page.click("dialog button:text-is('Apply')")
@@ -267,7 +261,7 @@ def test_killed_gateway_starts_with_previous_configuration(
     page = open_oven(open_page("erik", "configuration"))
     type_after(page, "unit: 1", "0")
     apply(page)
-    page.wait_for_selector("text=is pending confirmation", timeout=timeout_ms(15))
+    page.wait_for_selector("text=is pending confirmation")
     console.gateway.kill()
     assert "unit: 10" in oven.read_text()
     console.gateway.start()
@@ -284,15 +278,15 @@ def test_discovered_devices_open_in_editor(
     plant.counts[2] = 0  # a second unit is connected
     ApiClient(console, "erik")("DELETE", "config/draft")
     page = open_page("erik", "links/plc")
-    page.click("#find", timeout=timeout_ms(30))
+    page.click("#find")
     page.fill("#discovery [name=units]", "1-2")
     page.click("#discovery summary")
     page.fill("#discovery [name=range]", "hr:0-7")
     page.click("#discovery .main")
-    page.click("#discovery a:has-text('Open in editor')", timeout=timeout_ms(30))
-    page.wait_for_selector(".cm-line:has-text('unit: 2')", timeout=timeout_ms(15))
+    page.click("#discovery a:has-text('Open in editor')")
+    page.wait_for_selector(".cm-line:has-text('unit: 2')")
     page.wait_for_selector("#notices :text('unit-1 is already configured as oven')")
-    page.wait_for_selector("#verdict:has-text('No errors')", timeout=timeout_ms(15))
+    page.wait_for_selector("#verdict:has-text('No errors')")
     page.wait_for_selector("#files [aria-current]:has-text('devices/plc.yaml')")
     assert list(oven.parent.iterdir()) == [oven]  # nothing is applied automatically
     with page.expect_response("**/config/draft"):
@@ -376,11 +370,11 @@ def test_pasted_registers_and_documents_are_translated(open_page: Callable[..., 
     page.fill("#tag [name=data]", "1 2")
     page.check("#tag [name=decimal]")
     page.click("#tag .main")
-    page.wait_for_selector("#result .large:has-text('65538')", timeout=timeout_ms(15))
+    page.wait_for_selector("#result .large:has-text('65538')")
     page.click("#way-registers")
     page.select_option("[name=by]", "map:eastron-sdm630")
     page.fill("[name=given]", "ir:0: 4366 3334")
     page.click("#registers .main")
-    page.wait_for_selector("#result tr:has-text('voltage-l1'):has-text('230.2')", timeout=timeout_ms(15))
+    page.wait_for_selector("#result tr:has-text('voltage-l1'):has-text('230.2')")
     page.click("[data-map=eastron-sdm630] button")
-    page.wait_for_selector("[data-map=eastron-sdm630]:has-text('all 4 passed')", timeout=timeout_ms(15))
+    page.wait_for_selector("[data-map=eastron-sdm630]:has-text('all 4 passed')")

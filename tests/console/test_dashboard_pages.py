@@ -10,7 +10,7 @@ import pytest
 from tests.console.complete_site import ARABIC, set_temperature
 from tests.console.console_process import start_site
 from tests.console.http_requests import send_request
-from tests.console.page_rig import FIND, SCRIPT, WITHIN_MS
+from tests.console.page_rig import FIND, SCRIPT
 from tests.peers import require
 from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
@@ -75,52 +75,48 @@ def kinds(console, path):
     return [widget["kind"] for widget in stored(console, path)]
 
 
-def wait(page, selector, **options):
-    page.wait_for_selector(selector, timeout=WITHIN_MS, **options)
-
-
 def test_a_pinned_tag_is_live_and_a_lost_device_does_not_look_good(open_page, plant):
     page = open_page("otto", "tags/oven/heat")
     page.click("#pin")
     page.select_option("#widget-dialog [name=decimals]", "1")
     page.click("#widget-dialog button.main")
     page.click("#pinned a")
-    wait(page, POINTER, state="attached")
+    page.wait_for_selector(POINTER, state="attached")
     assert (page.inner_text(".widget .good .value"), page.inner_text(".widget small")) == ("21.5", "oven")
     assert page.inner_text(".widget .limits") == "H 80"
     page.click("#edit-dashboard")
     page.click("[data-adds]")
     page.fill("#widget-dialog [name=find]", "door")
     page.click(".tag-results [data-name='oven/door']")
-    wait(page, "#widget-dialog [value=state]:checked")
+    page.wait_for_selector("#widget-dialog [value=state]:checked")
     page.click("#widget-dialog button.main")
-    wait(page, "[data-state=off] .lamp")
+    page.wait_for_selector("[data-state=off] .lamp")
     plant.stop()
     try:
-        wait(page, "[data-kind=gauge] .bad .quality:has-text('bad/')")
-        wait(page, "[data-kind=state] .bad[data-state=unknown]")
+        page.wait_for_selector("[data-kind=gauge] .bad .quality:has-text('bad/')")
+        page.wait_for_selector("[data-kind=state] .bad[data-state=unknown]")
         assert page.locator(POINTER).count() == 0
         assert page.locator(".widget .value").all_inner_texts() == ["-", "-"]
     finally:
         plant.start()
-    wait(page, POINTER, state="attached")
+    page.wait_for_selector(POINTER, state="attached")
 
 
 def test_an_alarm_marks_its_widget_and_is_listed(open_page, console, plant):
     page = open_page("vera", create(console, "Alarms", GAUGE, {"kind": "alarms", "device": "oven"}))
-    wait(page, ".calm:has-text('No active alarms')")
+    page.wait_for_selector(".calm:has-text('No active alarms')")
     set_temperature(plant, 120)
     try:
-        wait(page, "[data-alarm=active] .alarm-mark.waits:has-text('Alarm: high')")
-        wait(page, ".alarm-list li.waits [title='oven/heat:high']")
-        wait(page, ".beyond:has-text('above scale')")
+        page.wait_for_selector("[data-alarm=active] .alarm-mark.waits:has-text('Alarm: high')")
+        page.wait_for_selector(".alarm-list li.waits [title='oven/heat:high']")
+        page.wait_for_selector(".beyond:has-text('above scale')")
     finally:
         set_temperature(plant, 21.46)
-    wait(page, "[data-alarm=cleared]")
+    page.wait_for_selector("[data-alarm=cleared]")
     otto = console.client("otto")
     sequence = otto("GET", "alarms/list").json["sequence"]
     assert otto("POST", "alarms/acknowledge", {"sequence": sequence}).json["acknowledged"] == 1
-    wait(page, ".calm:has-text('No active alarms')")
+    page.wait_for_selector(".calm:has-text('No active alarms')")
     assert page.locator(".alarm-mark").count() == 0
 
 
@@ -131,24 +127,24 @@ def test_an_uncertain_value_is_marked(open_page, console):
         otto("PUT", path, {"do": "substitute", "value": 33, "why": "probe is out", "for": "1h"}).code == 200
     )
     try:
-        wait(page, ".widget .uncertain .quality:text-is('uncertain/substituted')")
+        page.wait_for_selector(".widget .uncertain .quality:text-is('uncertain/substituted')")
         assert page.locator(".widget").evaluate("node => getComputedStyle(node).borderStyle") == "dashed"
     finally:
         assert otto("DELETE", path).code < 300
-    wait(page, ".widget .good .value:text-is('21.5')")
+    page.wait_for_selector(".widget .good .value:text-is('21.5')")
 
 
 def test_only_an_operator_sets_a_set_point_or_edits(open_page, console, plant):
     path = create(console, "Set-points", SETPOINT)
     viewer = open_page("vera", path)
-    wait(viewer, ".limits:has-text('set by operators')")
+    viewer.wait_for_selector(".limits:has-text('set by operators')")
     assert viewer.locator(".set, #edit-dashboard").count() == 0
     page = open_page("otto", path)
-    wait(page, "[data-reading].good[data-state]")
+    page.wait_for_selector("[data-reading].good[data-state]")
     page.click(".widget .set")
     page.fill("dialog[open] [name=value]", "77")
     page.click("dialog[open] button.main")
-    wait(page, "dialog[open] .steps :text('Verified')")
+    page.wait_for_selector("dialog[open] .steps :text('Verified')")
     assert plant.writes[-1] == (1, 100, 77)
 
 
@@ -159,16 +155,16 @@ def test_widgets_are_moved_resized_and_removed(open_page, console):
     page.focus("[data-kind=gauge] .handle")
     for key in ("ArrowRight", "ArrowRight", "Shift+ArrowRight"):  # without waiting for each to be saved
         page.keyboard.press(key)
-    wait(page, "#edit-status:has-text('to 2 × 2')")  # noqa: RUF001 - the page's text
+    page.wait_for_selector("#edit-status:has-text('to 2 × 2')")  # noqa: RUF001 - the page's text
     assert kinds(console, path) == ["state", "setpoint", "gauge"]
     page.drag_and_drop("[data-kind=setpoint] .handle", ".widget[data-kind=state]")
-    wait(page, "#edit-status:has-text('position 1 of 3')")
+    page.wait_for_selector("#edit-status:has-text('position 1 of 3')")
     before = stored(console, path)
     page.click("[data-kind=state] .remove")
-    wait(page, "#edit-status button")
+    page.wait_for_selector("#edit-status button")
     assert kinds(console, path) == ["setpoint", "gauge"]
     page.click("#edit-status button")
-    wait(page, "#edit-status:has-text('Restored')")
+    page.wait_for_selector("#edit-status:has-text('Restored')")
     assert stored(console, path) == before
 
 
@@ -180,9 +176,9 @@ def test_a_conflicting_edit_keeps_the_input_and_the_other_change(open_page, cons
     page.fill("#widget-dialog [name=title]", "Mine")
     assert console.client("erik")("POST", f"{path}/widgets", {"widgets": [STATE]}).code == 200
     page.click("#widget-dialog button.main")
-    wait(page, "#widget-dialog [role=alert]:has-text('changed by erik')")
+    page.wait_for_selector("#widget-dialog [role=alert]:has-text('changed by erik')")
     page.click("#widget-dialog button.main")
-    wait(page, "#edit-status:has-text('Saved')")
+    page.wait_for_selector("#edit-status:has-text('Saved')")
     widgets = stored(console, path)
     assert [(widget["kind"], widget.get("title")) for widget in widgets] == [
         ("gauge", "Mine"),
@@ -197,13 +193,13 @@ def test_a_trend_is_pinned_and_a_saved_view_is_listed(open_page, console):
     assert console.client("otto")("PUT", f"trend-views/{quote(ODD, safe='')}", view).code == 201
     page = open_page("otto", "dashboards")
     page.click("a.card[href*='trends?']")
-    wait(page, "#views:not([hidden])")
+    page.wait_for_selector("#views:not([hidden])")
     assert page.input_value("#views") == ODD
     page.click("#pin")
     page.select_option("#widget-dialog [name=dashboard]", "Charts")
     page.click("#widget-dialog button.main")
     page.click("#pinned a")
-    wait(page, ".widget canvas")
+    page.wait_for_selector(".widget canvas")
     assert stored(console, path) == [{"kind": "trend", "width": 3, "height": 2, **view}]
 
 
@@ -216,7 +212,7 @@ def test_a_removed_tag_is_reported_even_while_a_dialog_is_open(open_page, consol
         == 200
     )
     idle, busy = open_page("vera", path), open_page("otto", path)
-    wait(busy, POINTER, state="attached")
+    busy.wait_for_selector(POINTER, state="attached")
     assert "Device not found" in idle.inner_text(".alarm-list")
     busy.click("#wall-display")
     original = (console.gateway.config_dir / "gateway.yaml").read_text()
@@ -225,15 +221,15 @@ def test_a_removed_tag_is_reported_even_while_a_dialog_is_open(open_page, consol
     console.gateway.configure(config)
     console.gateway.reload()
     try:
-        wait(idle, "[data-kind=gauge] .missing:has-text('oven/heat was removed or renamed')")
-        wait(idle, ".series .bad:has-text('tag not found')")
-        wait(busy, "[data-kind=gauge] .bad .quality:has-text('tag not found')")
+        idle.wait_for_selector("[data-kind=gauge] .missing:has-text('oven/heat was removed or renamed')")
+        idle.wait_for_selector(".series .bad:has-text('tag not found')")
+        busy.wait_for_selector("[data-kind=gauge] .bad .quality:has-text('tag not found')")
         assert busy.locator(POINTER).count() == 0
-        wait(busy, "[data-kind=state] .good .value:text-is('off')")
+        busy.wait_for_selector("[data-kind=state] .good .value:text-is('off')")
     finally:
         console.gateway.configure(json.loads(original))
         console.gateway.reload()
-    wait(idle, POINTER, state="attached")
+    idle.wait_for_selector(POINTER, state="attached")
 
 
 def test_a_wall_display_is_read_only_and_needs_no_attention(open_page, console):
@@ -245,7 +241,7 @@ def test_a_wall_display_is_read_only_and_needs_no_attention(open_page, console):
     link = page.input_value("#wall-dialog textarea")
     page.close()
     wall = open_page(path=link, viewport={"width": 1920, "height": 1080})
-    wait(wall, f"body.wall {POINTER}", state="attached")
+    wall.wait_for_selector(f"body.wall {POINTER}", state="attached")
     assert wall.inner_text("h1") == ODD
     assert wall.locator("main :is(a, button, img)").count() == 0
     token = link.partition("#")[2]
@@ -255,7 +251,7 @@ def test_a_wall_display_is_read_only_and_needs_no_attention(open_page, console):
     otto = console.client("otto")
     change = {"version": otto("GET", path).json["version"], "name": "Hall", "widgets": [GAUGE, *[STATE] * 58]}
     assert otto("PATCH", path, change).code == 200
-    wait(wall, "h1:has-text('Hall')")
+    wall.wait_for_selector("h1:has-text('Hall')")
     assert wall.locator(".widget").count() == 59
     assert (
         wall.evaluate("document.querySelector('#tiles > :last-child').getBoundingClientRect().bottom") < 1080
@@ -263,15 +259,15 @@ def test_a_wall_display_is_read_only_and_needs_no_attention(open_page, console):
 
     console.gateway.stop()
     try:
-        wait(wall, ".widget .offline")
+        wall.wait_for_selector(".widget .offline")
         assert wall.locator(POINTER).evaluate("node => getComputedStyle(node).visibility") == "hidden"
         wall.reload()  # as after a power cut, when the display starts before the gateway
         assert wall.locator(".widget").count() == 0
     finally:
         console.gateway.start()
-    wait(wall, "body:not(.not-live) [data-kind=gauge] .good .value:text-is('21.5')")
+    wall.wait_for_selector("body:not(.not-live) [data-kind=gauge] .good .value:text-is('21.5')")
     until(lambda: otto("DELETE", "dashboards/Hall").code == 204, "the deletion")
-    wait(wall, ".notice.bad:has-text('there is no dashboard named Hall')")
+    wall.wait_for_selector(".notice.bad:has-text('there is no dashboard named Hall')")
     assert wall.locator(".widget").count() == 0
 
 
@@ -282,13 +278,13 @@ def test_dashboards_are_accessible_and_fit_the_screen(open_page, console, scheme
     page = open_page(
         "anna", path, color_scheme=scheme, bypass_csp=True, viewport={"width": width, "height": 800}
     )
-    wait(page, ".widget canvas")
+    page.wait_for_selector(".widget canvas")
     page.add_script_tag(path=SCRIPT)
     violations = page.evaluate(FIND, None)
     page.click("#edit-dashboard")
     violations += page.evaluate(FIND, None)
     assert page.evaluate("document.documentElement.scrollWidth") <= width
     page.click("[data-adds]")
-    wait(page, ".tag-results button")
+    page.wait_for_selector(".tag-results button")
     violations += page.evaluate(FIND, None)
     assert not violations, "\n".join(violations)

@@ -35,10 +35,10 @@ def test_demo_url_opens_plant_and_allows_writing_set_point(chromium: Any, tmp_pa
         context = chromium.new_context()
         page = context.new_page()
         page.goto(address)
-        page.wait_for_selector("#overview", timeout=scaled_timeout(15) * 1000)
+        page.wait_for_selector("#overview")
         assert "#" not in page.url
         page.goto(f"{page.url}tags/boiler/setpoint")
-        page.wait_for_selector("#now.good", timeout=scaled_timeout(15) * 1000)
+        page.wait_for_selector("#now.good")
         page.click("[data-opens=write]")
         page.fill("#write [name=value]", "66")
         assert page.is_enabled("#write button.main")

@@ -15,11 +15,9 @@ import pytest
 from tests.console import console_in_memory as in_memory
 from tests.console.console_process import Console
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 from tests.virtual_time import run
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = scaled_timeout(15) * 1000
 
 
 @pytest.fixture(scope="module")
@@ -29,21 +27,21 @@ def console(whole_site: Console) -> Console:
 
 def test_substituted_value_is_shown_until_released(open_page: Callable[..., Any]) -> None:
     page = open_page("otto", "tags/oven/odd")
-    page.wait_for_selector("#now.good", timeout=WITHIN_MS)
+    page.wait_for_selector("#now.good")
     page.click("[data-opens=hold]")
     page.fill("#hold [name=value]", "much")
     page.fill("#hold [name=why]", "the <b>probe</b> is out")
     page.click("#hold button.main")
-    page.wait_for_selector("#hold .problem:has-text('an integer')", timeout=WITHIN_MS)
+    page.wait_for_selector("#hold .problem:has-text('an integer')")
     page.fill("#hold [name=value]", "4711")
     page.click("#hold button.main")
-    notice = page.wait_for_selector("#people .notice:has-text('Substituted as 4711')", timeout=WITHIN_MS)
+    notice = page.wait_for_selector("#people .notice:has-text('Substituted as 4711')")
     assert "by otto since" in notice.inner_text()
     assert "the <b>probe</b> is out" in notice.inner_text()
-    page.wait_for_selector("#now.uncertain .value:text-is('4711')", timeout=WITHIN_MS)
+    page.wait_for_selector("#now.uncertain .value:text-is('4711')")
     page.click("#people button.release")
-    page.wait_for_selector("#people td:has-text('released from substituted')", timeout=WITHIN_MS)
-    page.wait_for_selector("#now.good .value:not(:text-is('4711'))", timeout=WITHIN_MS)
+    page.wait_for_selector("#people td:has-text('released from substituted')")
+    page.wait_for_selector("#now.good .value:not(:text-is('4711'))")
 
 
 def test_secret_can_be_set_but_not_read(open_page: Callable[..., Any], console: Console) -> None:
@@ -54,22 +52,22 @@ def test_secret_can_be_set_but_not_read(open_page: Callable[..., Any], console: 
         until(lambda: erik("GET", "config/change").json is None, "the end of the pending change")
 
     page = open_page("erik", "configuration")
-    page.click("#secrets button:has-text('Add secret')", timeout=WITHIN_MS)
+    page.click("#secrets button:has-text('Add secret')")
     page.fill("dialog [name=name]", "broker")
     page.fill("dialog [name=value]", "hidden words")
     page.click("dialog button.main")
-    page.wait_for_selector("#secrets tr:has-text('broker')", timeout=WITHIN_MS)
+    page.wait_for_selector("#secrets tr:has-text('broker')")
     secret_file = console.gateway.state / "credentials/broker"
     assert secret_file.read_text() == "hidden words"
     await_connections()
     page.reload()
-    page.wait_for_selector("#secrets tr:has-text('broker')", timeout=WITHIN_MS)
+    page.wait_for_selector("#secrets tr:has-text('broker')")
     assert "hidden words" not in page.content()
     assert b"hidden" not in erik("GET", "config/secrets").body
     page.click("#secrets button:has-text('Replace')")
     assert page.input_value("dialog [name=value]") == ""
     page.click("dialog button:has-text('Delete')")
-    page.wait_for_selector("#secrets tr:has-text('broker')", state="detached", timeout=WITHIN_MS)
+    page.wait_for_selector("#secrets tr:has-text('broker')", state="detached")
     await_connections()
     assert not secret_file.exists()
 

@@ -19,7 +19,6 @@ from tests.console.http_requests import send_request
 from tests.system.document_rig import drop
 from tests.system.plant import Plant
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -180,12 +179,11 @@ def test_browser_finds_and_reads_document_without_retaining_data(
     page = open_page("otto", "documents")
     urls: list[str] = []
     page.on("request", lambda request: urls.append(request.url))
-    wait = {"timeout": scaled_timeout(10) * 1000}
-    page.locator("#found tr", has_text="ADT^A01 C2").wait_for(**wait)
+    page.locator("#found tr", has_text="ADT^A01 C2").wait_for()
     page.select_option("[name=source]", "fhir")
-    page.wait_for_function("() => document.querySelectorAll('#found tbody tr').length === 1", **wait)
+    page.wait_for_function("() => document.querySelectorAll('#found tbody tr').length === 1")
     page.click("#found a")
-    page.locator("#inside", has_text="a separate permission").wait_for(**wait)
+    page.locator("#inside", has_text="a separate permission").wait_for()
     assert page.locator("#look").count() == 0
 
     UserStore(console.gateway.state).set_reads_documents("otto", is_allowed=True)
@@ -198,13 +196,13 @@ def test_browser_finds_and_reads_document_without_retaining_data(
     page.fill("[name=place]", "PID-3")
     page.fill("[name=text]", NUMBER)
     page.select_option("[name=source]", "ward")
-    page.wait_for_function("() => document.querySelectorAll('#found tbody tr').length === 3", **wait)
+    page.wait_for_function("() => document.querySelectorAll('#found tbody tr').length === 3")
     page.click("#found a")
     page.click("#look")
-    page.locator("#shown td", has_text=FAMILY).wait_for(**wait)
+    page.locator("#shown td", has_text=FAMILY).wait_for()
     page.goto(f"{console.url}/documents")
     page.go_back()
-    page.wait_for_selector("#look", **wait)
+    page.wait_for_selector("#look")
     assert FAMILY not in page.content()
     assert not PLANTED.search("\n".join(urls).encode())
     stored = page.evaluate("JSON.stringify([{...localStorage}, {...sessionStorage}, document.cookie])")
@@ -222,7 +220,7 @@ def test_engineer_discards_dead_lettered_documents_on_page(
     row = page.locator("#queues tr.bad", has_text="cannot deliver")
     row.locator("text=Discard 1").click()
     page.locator("dialog[open]", has_text="1 dead-lettered").locator("button.main").click()
-    page.wait_for_selector("text=Discard 1", state="detached", timeout=scaled_timeout(10) * 1000)
+    page.wait_for_selector("text=Discard 1", state="detached")
     away = next(
         queue for queue in otto("GET", "documents/queues").json["destinations"] if queue["name"] == "away"
     )

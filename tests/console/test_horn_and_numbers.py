@@ -9,7 +9,6 @@ import pytest
 
 from tests.console.console_process import PASSWORD, Console, start_site
 from tests.console.http_requests import log_in, send_request
-from tests.console.page_rig import WITHIN_MS
 from tests.system.plant import Plant
 from tests.system.waiting import until
 
@@ -60,7 +59,6 @@ def raise_alarm(plant: Plant, console: Console) -> Iterator[Callable[[], None]]:
 def with_sound(open_page: Callable[..., Any], path: str, script: str = "") -> Any:
     """Turn the sound on in the overview, then go to another page."""
     page = open_page("vera")
-    page.set_default_timeout(WITHIN_MS)
     page.click("#sound:has-text('Sound is off')")
     page.add_init_script(RECORD_TONES + script)
     page.goto(path)
@@ -111,7 +109,6 @@ def test_low_tone_signals_end_of_session(open_page: Callable[..., Any], console:
 
 def test_the_dialog_confirms_the_rounded_value(open_page: Callable[..., Any], plant: Plant) -> None:
     page = open_page("otto", "tags/oven/step")
-    page.set_default_timeout(WITHIN_MS)
     page.wait_for_selector("#clock:has-text(':')")
     page.click("[data-opens=write]")
     previews: list[Any] = []
@@ -131,7 +128,6 @@ def test_the_dialog_confirms_the_rounded_value(open_page: Callable[..., Any], pl
 
 def test_the_dialog_shows_the_exact_value_and_limits(open_page: Callable[..., Any], console: Console) -> None:
     page = open_page("otto", "tags/oven/bar")
-    page.set_default_timeout(WITHIN_MS)
     page.wait_for_selector("#clock:has-text(':')")
     page.click("[data-opens=write]")
     page.fill("#write [name=value]", "12.4")

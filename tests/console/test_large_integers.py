@@ -6,10 +6,8 @@ import pytest
 
 from tests.console.console_process import start_site
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = scaled_timeout(15) * 1000
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +23,6 @@ def console(plant, tmp_path_factory):
 
 def open_tag(open_page):
     page = open_page("otto", "tags/oven/serial")
-    page.set_default_timeout(WITHIN_MS)
     page.wait_for_selector("#now.good")
     return page
 

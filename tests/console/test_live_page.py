@@ -29,16 +29,15 @@ def test_values_update_automatically(open_page: Callable[..., Any]) -> None:
     page.wait_for_function(
         "([row, before]) => Number(row.querySelector('.value').textContent) > before",
         arg=[page.locator("[data-name='oven/count']").element_handle(), before],
-        timeout=scaled_timeout(10) * 1000,
     )
-    assert not page.locator("#not-live").is_visible()
+    page.wait_for_selector("#not-live", state="hidden")
 
 
 def test_frozen_console_is_flagged_within_four_seconds_and_recovers(
     open_page: Callable[..., Any], console: Console
 ) -> None:
     page = open_page("vera", "tags")
-    page.wait_for_function("() => document.getElementById('clock').textContent.includes(':')")
+    page.wait_for_function("() => document.getElementById('clock')?.textContent.includes(':')")
     assert console.process is not None
     console.process.send_signal(signal.SIGSTOP)
     try:
@@ -46,7 +45,7 @@ def test_frozen_console_is_flagged_within_four_seconds_and_recovers(
         assert "No data from the console" in page.locator("#not-live").text_content()
     finally:
         console.process.send_signal(signal.SIGCONT)
-    page.wait_for_selector("body:not(.not-live)", timeout=scaled_timeout(10) * 1000)
+    page.wait_for_selector("body:not(.not-live)")
 
 
 def test_displayed_precision_follows_deadband(open_page: Callable[..., Any], plant: Plant) -> None:
@@ -55,9 +54,7 @@ def test_displayed_precision_follows_deadband(open_page: Callable[..., Any], pla
     page = open_page("vera", "tags?find=temperature")
     set_temperature(plant, 22.04)
     try:
-        page.wait_for_selector(
-            "[data-name='oven/temperature'] .value:text-is('22.0')", timeout=scaled_timeout(10) * 1000
-        )
+        page.wait_for_selector("[data-name='oven/temperature'] .value:text-is('22.0')")
     finally:
         set_temperature(plant, 21.46)
 
@@ -70,7 +67,7 @@ def test_times_are_shown_in_plant_browser_or_utc_zone(open_page: Callable[..., A
         if zone != "plant":
             with page.expect_navigation():
                 page.select_option("#zone", zone)
-        page.wait_for_selector(f"#clock:has-text('{offset}')", timeout=scaled_timeout(10) * 1000)
+        page.wait_for_selector(f"#clock:has-text('{offset}')")
         text = since.inner_text()
         assert text.endswith(offset)
         moments.add(datetime.fromisoformat(text).timestamp())
@@ -83,7 +80,7 @@ def test_long_and_right_to_left_names_fit_page(open_page: Callable[..., Any]) ->
     assert page.evaluate(wide) == 0
     for name in (LONG, ARABIC):
         page.click(f"[data-name='oven/{name}'] a")
-        page.wait_for_selector("#now.good", timeout=scaled_timeout(10) * 1000)
+        page.wait_for_selector("#now.good")
         assert page.inner_text("h1") == name
         assert page.evaluate(wide) == 0
         page.go_back()

@@ -8,7 +8,6 @@ from tests.console.console_process import start_site
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
-WITHIN_MS = 60_000
 HALLS, TAGS = 10, 1000
 
 
@@ -40,7 +39,6 @@ def test_the_list_is_paged_filtered_and_acknowledged(open_page, console):
     otto = console.client("otto")
     until(lambda: otto("GET", "alarms/list?text=below&limit=0").json["count"] == HALLS * TAGS, "all alarms")
     page = open_page("otto", "alarms?text=below")
-    page.set_default_timeout(WITHIN_MS)
     changes = []
     page.on("request", lambda request: request.method != "GET" and changes.append(request.url))
 

@@ -11,10 +11,8 @@ import pytest
 
 from tests.console.console_process import Console
 from tests.system.plant import Plant
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = scaled_timeout(15) * 1000
 
 
 @pytest.fixture(scope="module")
@@ -40,9 +38,9 @@ def test_a_set_point_is_confirmed_in_a_dialog_and_verified(
     assert "→ 120 °C" in page.inner_text("#write .says")
     assert len(plant.writes) == before
     page.keyboard.press("Enter")
-    page.wait_for_selector("#write li:has-text('Verified')", timeout=WITHIN_MS)
+    page.wait_for_selector("#write li:has-text('Verified')")
     assert plant.writes[before:] == [(1, 100, 120)]
-    page.wait_for_selector("#people td:has-text('otto')", timeout=WITHIN_MS)
+    page.wait_for_selector("#people td:has-text('otto')")
     assert "hr:100 of unit 1" in page.inner_text("#way")
 
 
@@ -54,7 +52,7 @@ def test_dialog_shows_rejection_by_device(open_page: Callable[..., Any], plant: 
         page.click("[data-opens=write]")
         page.click("#write label:has-text('on')")
         page.click("#write button.main")
-        page.wait_for_selector("#write li.bad:has-text('Rejected')", timeout=WITHIN_MS)
+        page.wait_for_selector("#write li.bad:has-text('Rejected')")
     finally:
         plant.refuses_writes = False
 
@@ -66,15 +64,15 @@ def test_dialog_reports_concurrent_write_by_another_user(
     page.wait_for_selector("#now.good")
     type_new_value(page, "90")
     console.client("erik")("POST", "commands/oven/sp", {"value": 33})
-    page.wait_for_selector("#write .meanwhile:has-text('to 33 °C')", timeout=WITHIN_MS)
+    page.wait_for_selector("#write .meanwhile:has-text('to 33 °C')")
     assert page.input_value("#write [name=value]") == "90"
 
 
 def test_filter_is_kept_in_url_and_names_are_escaped(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "tags")
     page.fill("[name=find]", "evil")
-    page.wait_for_url(re.compile("find=evil"), timeout=WITHIN_MS)
-    page.wait_for_function("() => document.querySelectorAll('[data-tag]').length === 1", timeout=WITHIN_MS)
+    page.wait_for_url(re.compile("find=evil"))
+    page.wait_for_function("() => document.querySelectorAll('[data-tag]').length === 1")
     assert "<img src=x" in page.inner_text("[data-name='oven/odd'] small")
     assert page.locator("main img").count() == 0
     page.reload()
@@ -83,7 +81,7 @@ def test_filter_is_kept_in_url_and_names_are_escaped(open_page: Callable[..., An
     page.set_viewport_size({"width": 390, "height": 800})
     assert page.evaluate(width) == 0
     page.click("[data-name='oven/odd'] a")
-    page.wait_for_selector("#now.good", timeout=WITHIN_MS)
+    page.wait_for_selector("#now.good")
     assert page.locator("[data-opens], dialog").count() == 0  # a viewer has no write controls
     assert page.evaluate(width) == 0
 
@@ -99,10 +97,10 @@ def test_typed_input_survives_configuration_change(
     file.write_text(before.replace('"tags": {', '"tags": {"first": {"at": "hr:104", "type": "uint16"},', 1))
     console.gateway.reload()
     try:
-        page.wait_for_selector("#not-live:has-text('configuration has changed')", timeout=WITHIN_MS)
+        page.wait_for_selector("#not-live:has-text('configuration has changed')")
         assert page.input_value("#write [name=value]") == "42"
         plant.setpoints[1, 100] = 55  # the tag now has a different number in the tag list
-        page.wait_for_selector("#now .value:text-is('55')", timeout=WITHIN_MS)
+        page.wait_for_selector("#now .value:text-is('55')")
     finally:
         file.write_text(before)
         console.gateway.reload()
@@ -126,8 +124,8 @@ def test_clock_set_back_is_reported_and_page_stays_live(open_page: Callable[...,
 
     page.route_web_socket(re.compile("/live$"), connected)
     page.goto(page.url.removesuffix("/") + "/tags")
-    page.wait_for_selector("#not-live:has-text('set back by 2 h')", timeout=WITHIN_MS)
-    assert not page.locator("body.not-live").count()
+    page.wait_for_selector("#not-live:has-text('set back by 2 h')")
+    page.wait_for_selector("body:not(.not-live)")
 
 
 def test_nine_tabs_are_live(open_page: Callable[..., Any]) -> None:
@@ -136,6 +134,4 @@ def test_nine_tabs_are_live(open_page: Callable[..., Any]) -> None:
     for page in pages[1:]:
         page.goto(first.url, wait_until="commit")
     for page in pages:
-        page.wait_for_function(
-            "() => document.getElementById('clock').textContent.includes(':')", timeout=WITHIN_MS
-        )
+        page.wait_for_function("() => document.getElementById('clock')?.textContent.includes(':')")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
@@ -13,10 +14,8 @@ import pytest
 from tests.console.console_process import Console
 from tests.system.plant import Plant
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = scaled_timeout(20) * 1000
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +29,7 @@ def test_overview_lists_worst_first(open_page: Callable[..., Any], console: Cons
         lambda: vera("GET", "links").json["links"][0]["state"] == "up", "the link that works, the first one"
     )
     page = open_page("vera")
-    page.wait_for_selector("h1.bad:has-text('Not connected: crane and cloud')", timeout=WITHIN_MS)
+    page.wait_for_selector("h1.bad:has-text('Not connected: crane and cloud')")
     rows = page.locator("#overview table.endpoints tbody tr")
     assert [name.split()[0] for name in rows.all_inner_texts()] == ["crane", "cloud", "plc"]
     assert "good" in rows.last.get_attribute("class")
@@ -44,15 +43,12 @@ def test_engineer_sees_link_traffic_and_response_times(open_page: Callable[..., 
     before = requests.inner_text()
     page.click("#watch")
     sent = page.locator("#frames tr", has_text=re.compile(r"→\s*unit 1.*read.*register", re.IGNORECASE))
-    sent.first.wait_for(timeout=WITHIN_MS)  # other requests read coils
-    page.locator("#frames tr", has_text="←").first.wait_for(timeout=WITHIN_MS)
-    page.wait_for_selector(
-        "#latency:text-matches('time: [0-9.]+ ms; the slowest of the last [0-9]+')", timeout=WITHIN_MS
-    )
+    sent.first.wait_for()  # other requests read coils
+    page.locator("#frames tr", has_text="←").first.wait_for()
+    page.wait_for_selector("#latency:text-matches('time: [0-9.]+ ms; the slowest of the last [0-9]+')")
     page.wait_for_function(
         "([cell, before]) => !cell.isConnected || cell.textContent !== before",
         arg=[requests.element_handle(), before],
-        timeout=WITHIN_MS,
     )
     page.click("#watch:has-text('Stop')")
 
@@ -62,45 +58,53 @@ def test_unresponsive_device_is_bad_on_every_page_until_read_again(
 ) -> None:
     otto = console.client("otto")
     tags = open_page("otto", "tags")
+    silent_since_s = time.monotonic()
     plant.is_silent = True
     try:
-        tags.wait_for_selector("tr.bad[data-name='oven/sp'] .value:text-is('-')", timeout=WITHIN_MS)
+        tags.wait_for_selector("tr.bad[data-name='oven/sp'] .value:text-is('-')")
         assert "comm-lost" in tags.inner_text("[data-name='oven/sp'] .quality")
         page = open_page("otto", "tags/oven/sp")
-        page.wait_for_selector("#now.bad .quality:has-text('comm-lost')", timeout=WITHIN_MS)
+        page.wait_for_selector("#now.bad .quality:has-text('comm-lost')")
         page.goto(f"{console.url}/trends?tag=oven/sp")
-        page.wait_for_selector("#legend tr.bad .quality:has-text('comm-lost')", timeout=WITHIN_MS)
+        page.wait_for_selector("#legend tr.bad .quality:has-text('comm-lost')")
         page.goto(console.url)
-        page.wait_for_selector(
-            "tr.bad:has-text('plc'), tr.uncertain:has-text('oven not responding')", timeout=WITHIN_MS
-        )
+        page.wait_for_selector("tr.bad:has-text('plc'), tr.uncertain:has-text('oven not responding')")
         page.goto(f"{console.url}/links/plc")
-        page.wait_for_selector("tr.bad:has-text('not responding')", timeout=WITHIN_MS)
+        page.wait_for_selector("tr.bad:has-text('not responding')")
         page.click("button.read")
-        page.wait_for_selector("#read.bad:has-text('oven: ')", timeout=WITHIN_MS)
+        page.wait_for_selector("#read.bad:has-text('oven: ')")
     finally:
         plant.is_silent = False
     page.click("button.read:enabled")  # otherwise the device would be polled only after a delay
-    page.wait_for_selector("#read:has-text('oven responded in')", timeout=WITHIN_MS)
-    tags.wait_for_selector("tr.good[data-name='oven/sp']", timeout=WITHIN_MS)
+    page.wait_for_selector("#read:has-text('oven responded in')")
+    tags.wait_for_selector("tr.good[data-name='oven/sp']")
     line = "[data-name='oven/count'] .line path"  # the sparkline of the last few minutes
-    tags.wait_for_selector(line, state="attached", timeout=WITHIN_MS)
+    tags.wait_for_selector(line, state="attached")
 
-    history = otto("GET", "history?tag=oven/count&from=-1m&points=600").json
+    def span_s() -> int:
+        return round(1.1 * (time.monotonic() - silent_since_s)) + 30
+
+    def history_with_break() -> Any:
+        history = otto("GET", f"history?tag=oven/count&from=-{span_s()}s&points=600").json
+        columns = "".join(" " if low is None else "x" for low in history["series"][0]["low"])
+        return " " in columns.strip() and history
+
+    def has_break_at_cursor() -> bool:
+        page.goto(f"trends?tag=oven/count&span={span_s() * 1000}")
+        seen = legend_at_cursor(page, 0)
+        numeric = [index for index, text in enumerate(seen) if re.match(r"\d", text)]
+        return bool(numeric) and "no good value" in seen[numeric[0] : numeric[-1]]
+
+    history = until(history_with_break, "a break in the history")
     [series] = history["series"]
-    good = [index for index, low in enumerate(series["low"]) if low is not None]
-    assert None in series["low"][good[0] : good[-1]], "a chart has a break"
-    assert all(series["low"][index] <= series["high"][index] for index in good)
+    assert all(low is None or low <= high for low, high in zip(series["low"], series["high"], strict=True))
     assert history["step"] * len(series["low"]) >= history["to"] - history["from"]
-    page.goto(f"{console.url}/trends?tag=oven/count&span=60000")
-    seen = legend_at_cursor(page, 0)
-    numeric = [index for index, text in enumerate(seen) if re.match(r"\d", text)]
-    assert "no good value" in seen[numeric[0] : numeric[-1]], seen
+    until(has_break_at_cursor, "a break in the chart")
 
 
 def legend_at_cursor(page: Any, tag: int) -> list[str]:
     """Return the legend's texts for a tag as the cursor moves across the chart."""
-    page.wait_for_selector("#trend:not([aria-busy]) .u-over", timeout=WITHIN_MS)
+    page.wait_for_selector("#trend:not([aria-busy]) .u-over")
     box, seen = page.locator("#trend .u-over").bounding_box(), []
     for part in range(2, 100, 2):
         page.mouse.move(box["x"] + box["width"] * part / 100, box["y"] + 20)
@@ -110,8 +114,8 @@ def legend_at_cursor(page: Any, tag: int) -> list[str]:
 
 def test_trend_of_several_tags_is_zoomed_and_panned(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "trends?tag=oven/count&tag=oven/temperature&span=600000")
-    assert any(re.match(r"\d", text) for text in legend_at_cursor(page, 0))
-    assert "21.5" in legend_at_cursor(page, 1)
+    until(lambda: any(re.match(r"\d", text) for text in legend_at_cursor(page, 0)), "a count at the cursor")
+    until(lambda: "21.5" in legend_at_cursor(page, 1), "the temperature at the cursor")
 
     def after(act: Callable[[], object]) -> tuple[float, float | None]:
         """Call `act` and return the time range in the page's URL: its span, and its end or None for now."""

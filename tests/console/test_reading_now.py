@@ -57,7 +57,7 @@ def otto(plant: Plant, devices: Devices, tmp_path_factory: pytest.TempPathFactor
         config["scan"]["slow"] = "1h"
         bus = {"driver": "can", "channel": devices.channel, "interface": "slcan"}
         config["links"] |= {
-            "press": {"driver": "opcua", "url": devices.press.url, "security": "none", "timeout": "1s"},
+            "press": {"driver": "opcua", "url": devices.press.url, "security": "none", "timeout": "10s"},
             "bus": bus | {"options": {"sleep_after_open": 0}},
         }
         status = {"at": "0x6041/0:uint16", "scan": "slow"}

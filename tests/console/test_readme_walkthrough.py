@@ -21,7 +21,6 @@ from tests.console.first_run import ADDRESS
 from tests.peers import free_port
 from tests.system.listeners import PahoListener
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 __all__ = ["broker", "meter"]
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
@@ -69,7 +68,6 @@ def address(directory):
 def test_a_value_of_the_first_device_reaches_the_broker(meter, broker, chromium, address):
     add_device, test, send_data, review = re.findall(r"\*\*(.+?)\*\*", SECTION)
     with closing(chromium.new_context()) as context, closing(PahoListener(broker.port, "#")) as listener:
-        context.set_default_timeout(scaled_timeout(30) * 1000)
         page = context.new_page()
         dialog = page.get_by_role("dialog")
 

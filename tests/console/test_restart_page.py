@@ -11,7 +11,6 @@ import pytest
 from gateway.features.demo.ports import free_port
 from tests.console.console_process import Console
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -27,7 +26,6 @@ def edit(open_page: Callable[..., Any], console: Console, change: Callable[[Any]
     }
     assert api("PUT", "config/draft", draft).code == 204
     page = open_page("erik", "configuration")
-    page.set_default_timeout(scaled_timeout(30) * 1000)
     page.wait_for_selector(".cm-line")
     page.click("#review")
     return page
@@ -38,7 +36,6 @@ def test_a_pending_restart_leads_to_the_button(open_page: Callable[..., Any], co
     console.gateway.configure({**config, "journal": {"commit": "200ms"}})
     console.gateway.reload()
     page = open_page("erik", "tags")
-    page.set_default_timeout(scaled_timeout(30) * 1000)
     until(lambda: page.reload() and page.locator("#restart-pending").count(), "the banner")
     page.click("#restart-pending a")
     page.on("dialog", lambda dialog: dialog.accept())

@@ -12,7 +12,6 @@ from gateway.api.users.store import UserStore
 from gateway.core.role import Role
 from tests.console.console_process import Console
 from tests.console.page_rig import Client
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -32,8 +31,8 @@ def test_user_who_regains_access_is_listed(
     page.set_input_files("[name=file]", file)
     page.fill("#restore [name=passphrase]", "a long secret")
     page.click("#restore button")
-    page.locator("#warnings", has_text="from the backup: fired.").wait_for(timeout=scaled_timeout(30) * 1000)
+    page.locator("#warnings", has_text="from the backup: fired.").wait_for()
     page.fill("#confirm [name=gateway]", "gw1")
     page.click("#confirm button")
-    page.locator("#notes", has_text="from the backup: fired.").wait_for(timeout=scaled_timeout(60) * 1000)
+    page.locator("#notes", has_text="from the backup: fired.").wait_for()
     assert {"fired", "hired"} <= users.read().keys()

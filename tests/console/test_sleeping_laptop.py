@@ -10,10 +10,8 @@ import msgspec
 import pytest
 
 from tests.console.console_process import Console
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = scaled_timeout(15) * 1000
 NIGHT_MS = 8 * 3_600_000
 SLEEPS = "const now = Date.now; window.slept = 0; Date.now = () => now() + window.slept;"
 """As in Chromium on Linux and macOS, the clock advances during sleep but `performance.now()` does not."""
@@ -48,7 +46,7 @@ def test_page_is_marked_not_live_after_sleep_and_recovers(open_page: Callable[..
     page.route_web_socket(re.compile("/live$"), connected)
     page.add_init_script(SLEEPS)
     page.goto(page.url.removesuffix("/") + "/tags")
-    page.wait_for_selector("#clock:has-text(':')", timeout=WITHIN_MS)
+    page.wait_for_selector("#clock:has-text(':')")
     assert connections == 1
     slept_ms, is_awake = NIGHT_MS, False
     looks_dead = """(ms) => new Promise((done) => {
@@ -57,6 +55,6 @@ def test_page_is_marked_not_live_after_sleep_and_recovers(open_page: Callable[..
     })"""
     assert page.evaluate(looks_dead, NIGHT_MS), "old values look live"
     is_awake = True
-    page.wait_for_selector("body:not(.not-live)", timeout=WITHIN_MS)
+    page.wait_for_selector("body:not(.not-live)")
     assert connections > 1
     assert "clock was set" not in page.locator("#not-live").text_content()

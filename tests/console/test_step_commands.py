@@ -4,7 +4,6 @@ import pytest
 
 from tests.console.console_process import start_site
 from tests.peers import free_port
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -24,7 +23,6 @@ def console(plant, tmp_path_factory):
 
 def test_a_step_is_raised_by_name_and_its_failure_is_listed(open_page):
     page = open_page("otto", "tags/bay/tap")
-    page.set_default_timeout(scaled_timeout(15) * 1000)
     page.click("[data-opens=write]")
     page.click("#write label:has-text('Raise')")
     page.click("#write button.main:text-is('Raise')")

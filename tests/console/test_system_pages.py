@@ -60,10 +60,10 @@ def test_backup_is_downloaded_inspected_and_restored_in_browser(
     page.set_input_files("[name=file]", file)
     page.fill("#restore [name=passphrase]", "wrong secret")
     page.click("#restore button")
-    page.locator("#result.bad", has_text="passphrase").wait_for(timeout=scaled_timeout(20) * 1000)
+    page.locator("#result.bad", has_text="passphrase").wait_for()
     page.fill("#restore [name=passphrase]", "a long secret")
     page.click("#restore button")
-    page.locator("#contents", has_text="Backup of gw1").wait_for(timeout=scaled_timeout(20) * 1000)
+    page.locator("#contents", has_text="Backup of gw1").wait_for()
     page.fill("#confirm [name=gateway]", "gw1")
     page.click("#confirm button")
     until(lambda: "backup restored" in console.gateway.log, "a restored gateway")
@@ -75,10 +75,8 @@ def test_backup_is_downloaded_inspected_and_restored_in_browser(
         status = json.load(reply)
     assert status["site"] == "hall"
     assert status["epoch"] > epoch
-    page.wait_for_selector("body:not(.not-live)", timeout=scaled_timeout(30) * 1000)
-    page.locator("#result", has_text="Restored: gw1 has been restored").wait_for(
-        timeout=scaled_timeout(30) * 1000
-    )
+    page.wait_for_selector("body:not(.not-live)")
+    page.locator("#result", has_text="Restored: gw1 has been restored").wait_for()
     [restored] = [job for job in anna.request("GET", "jobs")["jobs"] if job["what"] == "restore"]
     assert (restored["state"], restored["by"]) == ("done", "anna")
     assert not list(console.gateway.state.rglob("uploaded.backup"))  # the upload is deleted after use
@@ -138,12 +136,10 @@ def test_factory_reset_needs_gateway_name_and_shows_next_steps(
     page = open_page("anna", "system/backup")
     page.fill("#reset [name=gateway]", "gw2")
     page.click("#reset button")
-    page.locator("#result.bad", has_text="name to confirm").wait_for(timeout=scaled_timeout(10) * 1000)
+    page.locator("#result.bad", has_text="name to confirm").wait_for()
     page.route("**/api/v1/reset", lambda route: route.fulfill(status=202, json={}))
     page.route("**/api/v1/entry", lambda route: route.fulfill(json={"has_administrator": False}))
     page.fill("#reset [name=gateway]", "gw1")
     page.click("#reset button")
-    page.locator("#reset-done", has_text="sudo gateway console code").wait_for(
-        timeout=scaled_timeout(10) * 1000
-    )
-    page.wait_for_url("**/login", timeout=scaled_timeout(20) * 1000)
+    page.locator("#reset-done", has_text="sudo gateway console code").wait_for()
+    page.wait_for_url("**/login")

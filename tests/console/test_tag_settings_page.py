@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.console.console_process import start_site
-from tests.console.page_rig import RECORD_TEXTS, WITHIN_MS, drawn
+from tests.console.page_rig import RECORD_TEXTS, drawn
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(180)]
 
@@ -30,7 +30,6 @@ def console(plant, tmp_path_factory):
 def open_chart(open_page):
     def open_as(user, path):
         page = open_page(user, "you")
-        page.set_default_timeout(WITHIN_MS)
         page.add_init_script(RECORD_TEXTS)
         page.goto(path)
         return page

@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from tests.console.console_process import start_site
-from tests.console.page_rig import RECORD_TEXTS, WITHIN_MS, drawn
+from tests.console.page_rig import RECORD_TEXTS, drawn
 from tests.system.waiting import until
 
 pytestmark = pytest.mark.interop
@@ -67,7 +67,6 @@ def console(plant, tmp_path_factory):
 def open_trend(open_page):
     def open_as(user, path):
         page = open_page(user, "you")
-        page.set_default_timeout(WITHIN_MS)
         page.add_init_script(RECORD_TEXTS)
         page.goto(path)
         page.wait_for_selector("#trend:not([aria-busy]) canvas")
@@ -111,12 +110,11 @@ def test_a_period_is_picked_in_the_plants_zone(open_trend):
     assert range_of(page) == (8 * 3_600_000, datetime(2024, 3, 5, 14, tzinfo=ZONE).timestamp() * 1000)
     page.wait_for_selector("#trend >> text=No data in this time range.")
     page.select_option("#zone", "utc")
-    page.wait_for_function("document.querySelector('#picker [name=to]').value === '2024-03-05T08:30'")
+    page.wait_for_function("document.querySelector('#picker [name=to]')?.value === '2024-03-05T08:30'")
 
 
 def test_a_tag_without_recent_values_opens_at_its_newest(open_page):
     page = open_page("vera", "you")
-    page.set_default_timeout(WITHIN_MS)
     # The browser gets no live values, and believes that three days have passed.
     page.add_init_script("WebSocket = class { static OPEN = 1; };")
     now = datetime.now(ZONE)
@@ -197,7 +195,6 @@ def test_an_unrecorded_tag_keeps_its_live_values_across_a_reload_of_the_history(
 
 def test_the_error_page_reloads_when_the_gateway_is_back(open_page, console):
     page = open_page("vera", "you")
-    page.set_default_timeout(WITHIN_MS)
     console.gateway.stop()
     try:
         until(lambda: page.goto("trends?tag=oven/power").status == 503, "the error page")

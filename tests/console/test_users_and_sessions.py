@@ -106,14 +106,14 @@ def test_unlocked_page_keeps_typed_input(open_page: Callable[..., Any], console:
                 == 204
             )
     dialog = page.locator("dialog.locked")
-    dialog.wait_for(timeout=scaled_timeout(15) * 1000)
+    dialog.wait_for()
     dialog.locator("[name=password]").fill("wrong one")
     dialog.locator("button").click()
     dialog.locator("[role=alert]:not([hidden])").wait_for()
     dialog.locator("[name=password]").fill(PASSWORD)
     dialog.locator("button").click()
     page.wait_for_selector("dialog.locked", state="detached")
-    page.wait_for_selector("body:not(.not-live)", timeout=scaled_timeout(15) * 1000)
+    page.wait_for_selector("body:not(.not-live)")
     assert page.input_value("[name=new]") == "half typed"
     page.fill("[name=old]", "not mine")  # the page can make changes again
     page.fill("[data-same=new]", "half typed")
@@ -228,9 +228,9 @@ def test_sessions_and_tokens_survive_restart_and_idle_session_is_locked(
     assert [(entry["name"], entry["used_from"]) for entry in tokens] == [("report", "127.0.0.1")]
     assert send_request(console.url, "GET", "api/v1/status", token=token).code == 200
     dialog = page.locator("dialog.locked", has_text="This session is locked")
-    dialog.locator("[name=password]").fill(PASSWORD, timeout=scaled_timeout(15) * 1000)
+    dialog.locator("[name=password]").fill(PASSWORD)
     dialog.locator("button").click()
-    dialog.wait_for(state="detached", timeout=scaled_timeout(15) * 1000)
+    dialog.wait_for(state="detached")
 
 
 def test_bad_input_returns_problem_details(console: Console) -> None:
@@ -289,7 +289,7 @@ def test_failed_logins_are_throttled_except_for_known_browsers(console: Console,
     right = {"name": "mary", "password": PASSWORD}
     device = send_request(console.url, "POST", "api/v1/session", right).json["device"]
     codes = []
-    for _ in range(12):
+    while len(codes) < 12 or (codes[-1] != 429 and len(codes) < 20):  # a block may just have ended
         response = send_request(console.url, "POST", "api/v1/session", {"name": "mary", "password": "wrong"})
         codes.append(response.code)
     assert codes[0] == 401

@@ -17,6 +17,7 @@ import pytest
 from gateway.api.users.store import UserStore
 from gateway.features.demo.ports import free_port
 from gateway.fleet.locations import Locations
+from tests.client.simulate.simulator import gateway as run_command
 from tests.console.conftest import chromium  # noqa: F401 - a fixture
 from tests.console.console_process import PASSWORD, USERS, Console
 from tests.fleet.installer.sites import MAP
@@ -43,7 +44,7 @@ class Rig:
         done = subprocess.run(
             [*FLEET, *args, *state], capture_output=True, text=True, check=False, **self.options
         )
-        assert not done.returncode or args[0] == "status", done.stderr
+        assert not done.returncode, done.stderr
         return done.stdout
 
     def start(self, *args, at):
@@ -80,7 +81,6 @@ class Rig:
         context.add_cookies(
             [{"name": cookie.name, "value": cookie.value, "url": console.url} for cookie in cookies]
         )
-        context.set_default_timeout(1000 * scaled_timeout(30))
         return context.new_page()
 
     def publish_map(self, version, tag):
@@ -98,7 +98,13 @@ def test_good_map_reaches_all_gateways_and_bad_map_only_the_first(tmp_path, make
         rig.run("init", "repo")
         server = {"listen": f"127.0.0.1:{port}", "repository": str(tmp_path / "repo")}
         server_gateway = make_gateway(
-            {"version": 1, "gateway": {"name": "keeper"}, "fleet": {"server": server}}, name="keeper"
+            {
+                "version": 1,
+                "gateway": {"name": "keeper"},
+                "http": {"listen": "127.0.0.1:0"},
+                "fleet": {"server": server},
+            },
+            name="keeper",
         )
         server_gateway.start()
         _, log = rig.start("serve", at=server_gateway)
@@ -109,7 +115,8 @@ def test_good_map_reaches_all_gateways_and_bad_map_only_the_first(tmp_path, make
 
         def rollout(number, state):
             def find_rollout():
-                rollouts = json.loads(rig.run("status", "--json", at=server_gateway))["rollouts"]
+                status = run_command("fleet", "status", "--json", f"--state={server_gateway.state}")
+                rollouts = json.loads(status.stdout)["rollouts"]
                 return next(
                     (entry for entry in rollouts if (entry["number"], entry["state"]) == (number, state)),
                     None,

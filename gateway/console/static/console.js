@@ -2,6 +2,7 @@
 
 import htmx from "./vendor/htmx.js";
 import "./horn.js";
+import "./pressed.js";
 import { toJson } from "./json.js";
 import { findWidgets, isLive, onLive, start } from "./live.js";
 import { renew } from "./session.js";

@@ -125,7 +125,9 @@ class EntryForm {
  */
 export async function openForm(request, plan = request.kind ? planNew : planEdit) {
   await useStyles("entry-form.css");
-  if (document.getElementById("entry-form")) return null;
+  const previous = document.getElementById("entry-form");
+  if (previous?.open) return null;
+  previous?.remove(); // its close event is still queued
   const dialog = openDialog("entry-form", request.title ?? "Loading …", element("p", { className: "hint", "aria-busy": "true" }, "The form is being prepared."));
   dialog.className = "wide";
   const closed = new Promise((resolve) => dialog.addEventListener("close", resolve));

@@ -30,13 +30,6 @@ document.body.addEventListener("click", async ({ target }) => {
   htmx.trigger(document.body, "changed");
 });
 
-const find = document.getElementById("find");
-if (find) {
-  const { canScan, scan } = await import("./discovery.js");
-  find.onclick = () => scan({ name: document.getElementById("link").dataset.link, driver: find.dataset.driver });
-  canScan(find.dataset.driver).then((isSupported) => { find.hidden = !isSupported; }, () => {});
-}
-
 const watch = document.getElementById("watch");
 if (watch) {
   const table = document.getElementById("frames");
@@ -99,4 +92,12 @@ if (watch) {
     renewedAt = on ? renewedAt : 0;
   });
   onLive(poll);
+}
+
+// This comes last, because the import delays the rest of the module.
+const find = document.getElementById("find");
+if (find) {
+  const { canScan, scan } = await import("./discovery.js");
+  find.onclick = () => scan({ name: document.getElementById("link").dataset.link, driver: find.dataset.driver });
+  canScan(find.dataset.driver).then((isSupported) => { find.hidden = !isSupported; }, () => {});
 }
