@@ -142,17 +142,16 @@ class _Unpacked(io.RawIOBase):
 class _Member(tarfile.TarInfo):
     """A tar member whose name length is limited."""
 
-    @classmethod
-    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> _Member:
-        """Parse a tar header.
+    def _proc_member(self, archive: tarfile.TarFile) -> tarfile.TarInfo:
+        """Reject an oversized long name or extended header, which tarfile would read into memory.
 
-        Reject an oversized long name or extended header, which tarfile would read in one piece.
+        This is tarfile's hook for subclasses. Newer versions of Python do not call `frombuf`.
         """
-        member = super().frombuf(buf, encoding, errors)
-        if member.type in _LONG_NAMES and member.size > _HEADER_MAX:
+        if self.type in _LONG_NAMES and self.size > _HEADER_MAX:
             raise UnreadablePackageError(
-                f"the archive has a file name of {member.size} bytes, which is too long"
+                f"the archive has a file name of {self.size} bytes, which is too long"
             )
+        member: tarfile.TarInfo = super()._proc_member(archive)  # type: ignore[misc]  # not in typeshed
         return member
 
 
