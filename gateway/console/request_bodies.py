@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import re
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
-import msgspec
 from starlette.requests import ClientDisconnect, Request
 
 from gateway.api.request import NESTED_TOO_DEEPLY, ApiError
@@ -31,6 +32,7 @@ BUDGET_BYTES: Final = 32 << 20
 PAUSE_S: Final = 30.0
 # time to wait for the start of an oversized body, which only decides between 400 and 413
 _START_S: Final = 1.0
+_JSON_STRING: Final = re.compile(rb'"(?:[^"\\]|\\.)*+"?')  # the last one may be truncated
 OPEN_ROUTES: Final = frozenset(
     {
         "GET /entry",
@@ -132,12 +134,12 @@ async def _check_nesting(request: Request) -> None:
                 start += part[: ANONYMOUS_BYTES_MAX - len(start)]
                 if len(start) == ANONYMOUS_BYTES_MAX:
                     break
-    try:
-        # expected, because the JSON is truncated
-        with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
-            msgspec.json.decode(start, type=msgspec.Raw)
-    except RecursionError:
-        raise ApiError(400, NESTED_TOO_DEEPLY) from None
+    # Counted here, because the depth at which a decoder fails depends on the Python version.
+    depth = 0
+    for byte in _JSON_STRING.sub(b"", start):
+        depth += (byte in b"[{") - (byte in b"]}")
+        if depth > sys.getrecursionlimit():
+            raise ApiError(400, NESTED_TOO_DEEPLY)
 
 
 def _declared_size(request: Request) -> int:
