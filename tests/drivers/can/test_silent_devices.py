@@ -18,6 +18,7 @@ async def _run_silent_device() -> None:
     with can.Bus(interface="virtual", channel="silent") as peer:
         async with running(driver):
             await until(lambda: driver.report(0).is_up)
+            await asyncio.sleep(0)  # the task that sends starts one loop iteration later
             protocol.host.state("pump", "all of its messages have stopped arriving")
             assert next(iter(driver.report(0).devices)).state == "demoted"
             assert driver.offline_reason("pump") == ""

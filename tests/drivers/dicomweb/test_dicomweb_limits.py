@@ -52,7 +52,7 @@ class Served:
 
     async def open(self, line: str, body: bytes = b"", *, fields: str = "", missing: int = 0):
         reader, writer = await asyncio.open_connection(*self.server.listener.bound)
-        self._stack.callback(writer.transport.abort)
+        self._stack.callback(lambda: writer.transport.abort())  # noqa: PLW0108 - keeps the writer alive
         fields += f"Authorization: Bearer {VIEWER}\r\nContent-Type: {MULTIPART}\r\nConnection: close\r\n"
         writer.write(f"{line} HTTP/1.1\r\nHost: localhost\r\n{fields}".encode())
         writer.write(b"Content-Length: %d\r\n\r\n" % (len(body) + missing) + body)

@@ -3,12 +3,12 @@
 import asyncio
 import base64
 import gzip
-import ssl
 from urllib.parse import quote
 
 import pytest
 
 from drivers.http import records
+from gateway.aio.tls import verifying_context
 from gateway.core import quality as q
 from gateway.pipeline.plan.compiled import compile_site
 from tests.certificates import Authority
@@ -177,7 +177,7 @@ def test_tls_with_a_client_certificate(tmp_path):
 
     async def main():
         async with running(tmp_path, link, TANK) as (driver, disk, _):
-            tls = ssl.create_default_context(cafile=authority.file)
+            tls = verifying_context(file=authority.file)
             with pytest.raises((OSError, asyncio.IncompleteReadError)):
                 await send(driver, request({"level": 1}, headers=""), tls)
             tls.load_cert_chain(*authority.issue("sender"))
