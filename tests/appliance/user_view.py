@@ -41,7 +41,7 @@ VOLATILE: Final = re.compile(
     | ^/journal/values\.body\.rows\.0\.to$  # a gap ends with the first record of any lane, to the millisecond
     | ^/(cluster|status)\..*\.(applied|committed|keys|revision|term)$  # the fleet server writes
     | ^/tags\.body\.tags\.(\d+\.time|0\.(text|value))$  # the first tag counts the scans
-    | ^/alarms\.body\.alarms\.\d+\.(changed|sequence)$
+    | ^/alarms(/list)?\.body\.(alarms\.\d+\.)?(changed|sequence)$
     | ^/alarms/history\.body\.last_ten_minutes$
     | ^/fleet\..*(attention|is_silent|is_outdated)  # by the time since the last report
     | ^/users\.body\.\d+\.sessions$  # a backup has no sessions
