@@ -71,7 +71,7 @@ def test_each_read_follows_the_formula(running: tuple[Plant, Mode]) -> None:
     assert (counted["reads"], counted["registers"], counted["refused"]) == (32, 3102, 0)
     log = list(struct.iter_unpack("<HHIQ", load.reads_log.read_bytes()))
     assert [record[:3] for record in log] == [(3, 0, number) for number in range(1, 32)]
-    assert 0 < time.monotonic_ns() - log[0][3] < 10**10
+    assert 0 < time.monotonic_ns() - log[0][3] < scaled_timeout(10) * 10**9
 
 
 def test_writes_are_stored_and_logged(running: tuple[Plant, Mode]) -> None:

@@ -85,6 +85,7 @@ class PahoListener(Listener):
         is_v5 = version == 5
         self._is_v5 = is_v5
         self.subscribed = threading.Event()
+        self._marker_topic, self._has_marker = f"$marker/{name}", threading.Event()  # `#` does not match it
         self.client = paho.Client(
             CallbackAPIVersion.VERSION2,
             client_id=name,
@@ -116,7 +117,17 @@ class PahoListener(Listener):
             self.client.subscribe(self._filters)
 
     def _on_message(self, _client: object, _data: object, message: paho.MQTTMessage) -> None:
-        self.heard.append(ReceivedMessage(message.topic, message.payload, message.retain))
+        if message.topic == self._marker_topic:
+            self._has_marker.set()
+        else:
+            self.heard.append(ReceivedMessage(message.topic, message.payload, message.retain))
+
+    def catch_up(self) -> None:
+        """Wait for all messages that the broker has accepted so far, by sending a marker after them."""
+        self._has_marker.clear()
+        self.client.subscribe(self._marker_topic, 1)
+        self.publish(self._marker_topic, b"")
+        assert self._has_marker.wait(scaled_timeout(READY_S)), "the broker does not return the marker"
 
     def publish(
         self,

@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 def config(plant: Plant, port: int, **alarm: Any) -> dict[str, Any]:
     site_config = site(plant, port)
     device = site_config["devices"]["d1"]
-    device["alarm"] = {"silent": "1s", "priority": "urgent"}
+    device["alarm"] = {"silent": "10s", "priority": "urgent"}
     device["tags"]["sp"] |= {"scan": "fast", "alarm": {"high": 90, "deadband": 5, **alarm}}
     site_config["alarms"] = {
         "publish": [{"uplink": "broker", "topic": "alarms/{device}/{tag}"}],

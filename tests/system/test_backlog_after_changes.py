@@ -59,6 +59,7 @@ def test_restored_rule_delivers_values_buffered_before_rollback(
         if by_restart:
             gateway.stop()
         gateway.configure(config)
+        listener.catch_up()
         last = max(counts_of(listener, "plant/d1"))
         if by_restart:
             gateway.start()

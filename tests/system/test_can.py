@@ -20,7 +20,7 @@ from tests.drivers.can.slcan_wire import slcan_wire
 from tests.peers import mosquitto
 from tests.system.can_site import site
 from tests.system.listeners import PahoListener
-from tests.system.plant import Plant, counting_tags
+from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway, dump_journal
 from tests.system.waiting import ROOT, until
 from tests.timeouts import scaled_timeout
@@ -79,6 +79,7 @@ def test_a_tractor_gives_the_same_values_from_each_recording(
             "the last values on MQTT",
         )
         gateway.stop()
+        listener.catch_up()
         listener.close()
     stored: dict[str, list[Any]] = {tag: [] for tag in tags}
     for record in dump_journal(gateway.state):
@@ -182,7 +183,11 @@ def test_babbling_node_does_not_starve_modbus_polling(
     with slcan_wire() as (gateway_end, peer_end):
         config = site(gateway_end, {"pump": {"tags": {"flow": {"at": "0x123:0|8@1+"}}}})
         config["scan"] = {"fast": "50ms"}
-        config["links"]["plc"] = {"driver": "modbus", "host": f"127.0.0.1:{plant.port}"}
+        config["links"]["plc"] = {
+            "driver": "modbus",
+            "host": f"127.0.0.1:{plant.port}",
+            "timeout": ANSWERS_WITHIN,
+        }
         config["devices"]["d1"] = {"link": "plc", "unit": 1, "tags": counting_tags("fast")}
         gateway = make_gateway(config)
         gateway.start()

@@ -14,6 +14,7 @@ from tests.features.shadows.cloud_mocks import AwsShadowService, AzureTwinServic
 from tests.peers import mosquitto
 from tests.system.command_site import site
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -26,16 +27,16 @@ class Services:
     def __init__(self, client):
         self.client, self.messages = client, []
         self.aws, self.twin = AwsShadowService(SHADOW, lambda: int(time.time())), AzureTwinService()
-        client.connect(timeout_s=20)
+        client.connect(timeout_s=scaled_timeout(20))
         for topic in (
             *(f"{SHADOW}/+", "$iothub/twin/GET/#", "$iothub/twin/PATCH/properties/reported/#"),
             *("$iothub/methods/res/#", "v1/devices/me/rpc/response/+", "gw/ack", "spBv1.0/#"),
         ):
-            client.subscribe(topic, timeout_s=20)
+            client.subscribe(topic, timeout_s=scaled_timeout(20))
 
     def publish(self, messages):
         for topic, payload in messages:
-            self.client.publish(topic, payload, timeout_s=20)
+            self.client.publish(topic, payload, timeout_s=scaled_timeout(20))
 
     def run(self):
         for message in self.client.messages(wait_s=0.02):

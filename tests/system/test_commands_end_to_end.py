@@ -276,6 +276,7 @@ def test_device_exception_is_rejected_and_timeout_is_unknown(rig: Rig) -> None:
     before = len(rig.written(101))
     rig.send("plain", {"id": "silent", "v": 6})
     assert rig.final("plain", "silent")["outcome"] == "unknown"
+    until(lambda: len(rig.written(101)) > before, "the write at the plant")
     assert len(rig.written(101)) == before + 1, "a command is never tried twice"
     rig.plant.is_silent_on_write = False
     assert rig.audited_outcomes("silent") == ["accepted", "unknown"]
@@ -293,7 +294,7 @@ def test_rapid_set_points_are_queued_in_order_and_switch_is_busy(rig: Rig) -> No
     assert "is busy with the command on" in rig.final("pump", "off")["reason"]
     assert rig.final("pump", "on")["outcome"] == "unknown"
     assert rig.final("plain", "quick-13")["outcome"] == "unknown"
-    assert rig.written(101)[before:] == [11, 12, 13]
+    until(lambda: rig.written(101)[before:] == [11, 12, 13], lambda: f"three writes: {rig.written(101)}")
     rig.plant.is_silent_on_write = False
     assert rig.audited_outcomes("quick-13") == ["accepted", "accepted", "unknown"], (
         "waiting, sent, unanswered"

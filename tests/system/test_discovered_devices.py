@@ -13,6 +13,7 @@ from tests.peers import LOOPBACK, free_port, mosquitto, require
 from tests.system.commands import command as run_command
 from tests.system.process import dump_journal
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -42,7 +43,7 @@ def site(broker, **pattern):
 def publish(broker, topic, *values):
     lines = "".join(json.dumps({"t": value}) + "\n" for value in values)
     command = [require("mosquitto_pub"), "-h", LOOPBACK, "-p", str(broker.port), "-q", "1", "-t", topic, "-l"]
-    subprocess.run(command, input=lines.encode(), check=True, timeout=60)
+    subprocess.run(command, input=lines.encode(), check=True, timeout=scaled_timeout(60))
 
 
 def start(gateway):
@@ -140,14 +141,16 @@ def test_device_that_would_make_the_configuration_invalid_is_rejected_alone(brok
         "-q",
         "1",
     ]
-    subprocess.run([*command, "-t", "out/room-a", "-E"], check=True, timeout=60)
+    subprocess.run([*command, "-t", "out/room-a", "-E"], check=True, timeout=scaled_timeout(60))
     for name in "abc":
         publish(broker, f"z/{name}", 123456)
     await_values(gateway, boiler=None, room_a=123456, room_c=123456)
     until(lambda: "'z/b' cannot be added" in gateway.link("sensors")["warning"], "the rejection is shown")
     assert "out/room-b" in gateway.link("sensors")["warning"]
     assert [*parse_stored(stored_path(gateway.state, "room").read_bytes())] == ["room-a", "room-c"]
-    assert b"123456" in subprocess.check_output([*command, "-t", "out/room-a", "-C", "1"], timeout=60)
+    assert b"123456" in subprocess.check_output(
+        [*command, "-t", "out/room-a", "-C", "1"], timeout=scaled_timeout(60)
+    )
 
 
 def test_devices_survive_backup_and_restore(tmp_path, broker, make_gateway):

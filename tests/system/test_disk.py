@@ -104,8 +104,8 @@ def test_a_full_disk_pauses_and_loses_nothing(
         assert gateway.uplink()["quarantined_total"] == 0
         assert gateway.status()["journal"]["damaged_total"] == 0
         assert gateway.stop()[0] == 0
+        listener.catch_up()
         records = dump_journal(small_disk)
-        until(lambda: len(listener.heard) >= len(records), "the last of it")
         received = {(message.topic, message.json["e"], message.json["n"]) for message in listener.heard}
         missing = [r[:2] for r in records if (f"plant/{r.batch.layout.device}", *r[:2]) not in received]
         assert not missing

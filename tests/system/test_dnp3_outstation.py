@@ -226,6 +226,7 @@ def test_opendnp3_finds_several_outstations_behind_one_port(
     config["expose"].append({"link": "scada", "outstation": "bay-2", "points": relay})
     gateway = make_gateway(config)
     gateway.start()
+    gateway.await_good()
     masters = [Dnp3Master(gateway.server_port(), outstation=number) for number in (10, 11)]
     try:
         for client in masters:

@@ -14,7 +14,7 @@ import yaml
 from tests.line_peer import LinePeer, line_peer
 from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
-from tests.system.plant import Plant
+from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
 
@@ -35,7 +35,7 @@ def site(plant: Plant, port: int, *tags: str) -> dict[str, Any]:
         "version": 1,
         "gateway": {"name": "gw"},
         "http": {"listen": "127.0.0.1:0"},
-        "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{plant.port}"}},
+        "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{plant.port}", "timeout": ANSWERS_WITHIN}},
         "scan": {"normal": "100ms"},
         "devices": {"d1": {"link": "plc", "unit": 1, "tags": {tag: TAGS[tag] for tag in tags}}},
         "uplinks": {"broker": {"kind": "mqtt", "url": f"mqtt://127.0.0.1:{port}"}},

@@ -142,7 +142,7 @@ def test_c104_receives_every_type_spontaneously_and_by_interrogation(
             assert value["quality"] == 0, value
             if TypeId[name] >= TypeId.M_SP_TB_1:
                 at = datetime.datetime.fromisoformat(value["recorded_at"]).replace(tzinfo=datetime.UTC)
-                assert abs((now - at).total_seconds()) < 60
+                assert abs((now - at).total_seconds()) < scaled_timeout(20)
     client.said.clear()
     assert client.order("interrogation")
     assert client.order("counters")
@@ -204,7 +204,7 @@ def test_tls_requires_a_trusted_client_certificate(
     assert handshake(trusted.issue("centre")) == bytes.fromhex("68 04 0b 00 00 00")
     assert handshake(others.issue("mallory")) == b""
     assert handshake(None) == b""
-    assert gateway.server()["refused_total"] == 2
+    until(lambda: gateway.server()["refused_total"] == 2, "both rejections to be counted")
 
 
 def counts_of(client: ControlCentre) -> list[int]:

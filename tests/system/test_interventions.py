@@ -216,6 +216,10 @@ def test_history_and_servers_flag_substituted_values(
     hmi.close()
     centre.close()
 
+    until(
+        lambda: sum(row["kind"] == "value" for row in query_history(gateway, tag="hall/twice")) >= 3,
+        "the release in the history",
+    )
     rows = query_history(gateway, tag="hall/twice")
     recorded = [(row["value"], row["quality"]) for row in rows if row["kind"] == "value"]
     assert recorded == [(14, "good"), (3000, "uncertain/substituted"), (14, "good")]

@@ -54,10 +54,12 @@ def test_restart_resumes_where_the_journal_ends(tmp_path: Path, make_gateway: Ca
             return float(point["value"]) if point["quality"] == "good" else 0.0
 
         last = 0.0
-        for _ in range(3):
+        for is_last in (False, False, True):
             gateway.start()
             until(lambda: ramp() > last + 40, "it reads on")  # noqa: B023 - called at once
             last = ramp()
+            if is_last:
+                await_backfill(gateway, last)
             gateway.kill()
         return gateway.state
 
@@ -69,6 +71,16 @@ def test_restart_resumes_where_the_journal_ends(tmp_path: Path, make_gateway: Ca
     values = [value for value, _ in rows]
     assert values == [values[0] + step for step in range(len(values))]
     assert sum(cause is Cause.HISTORY for _, cause in rows) > 10
+
+
+def await_backfill(gateway: Gateway, newest: float) -> None:
+    """Wait until the journal has every value of the ramp up to `newest`."""
+
+    def is_complete() -> bool:
+        values = {value for value, _ in ramp_in(gateway.state)}
+        return bool(values) and max(values) >= newest and len(values) > max(values) - min(values)
+
+    until(is_complete, "a ramp without gaps")
 
 
 def ramp_in(state: Path) -> list[tuple[float, Cause]]:
@@ -112,6 +124,7 @@ def test_history_backfill_completes_despite_a_kill(
             await asyncio.to_thread(gateway.start)
             last = await asyncio.to_thread(ramp, gateway)
             await asyncio.to_thread(until, lambda: ramp(gateway) > last + 100, "it reads on")
+            await asyncio.to_thread(await_backfill, gateway, await asyncio.to_thread(ramp, gateway))
             await asyncio.to_thread(gateway.kill)
             return gateway.state
 

@@ -144,6 +144,7 @@ def test_a_full_buffer_drops_the_oldest_and_counts_them(
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go", within_s=30)
         dropped = gateway.uplink()["dropped_total"]
         assert gateway.stop()[0] == 0
+        listener.catch_up()
         lost = 0
         for unit in plant.counts:
             # some are repeated
@@ -180,6 +181,7 @@ def test_thinned_buffer_covers_the_outage_and_reports_each_gap(
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go", within_s=30)
         thinned = gateway.uplink()["thinned_values_total"]
         assert gateway.stop()[0] == 0
+        listener.catch_up()
         reported = removed = 0
         for unit in plant.counts:
             received = rows(listener, f"plant/d{unit}")
@@ -244,6 +246,7 @@ def test_spill_rule_writes_only_unacknowledged_messages_to_disk(
         plant.stop()
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go")
         assert gateway.stop()[0] == 0
+        listener.catch_up()
         received = rows(listener, "plant/d1")
         check_rows(received, unit=1, plant=plant)
         epochs = sorted({row["e"] for row in received})
@@ -287,6 +290,7 @@ def test_full_blocking_buffer_pauses_reading_and_resumes_automatically(
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go", within_s=30)
         assert gateway.uplink()["dropped_total"] == 0
         assert gateway.stop()[0] == 0
+        listener.catch_up()
         for unit in plant.counts:
             received = rows(listener, f"plant/d{unit}")
             check_rows(received, unit=unit, plant=plant)
@@ -360,7 +364,7 @@ def test_oversized_message_is_quarantined_and_others_flow(
         if version == "5":
             until(lambda: len(rows(listener, "plant/d2")) > 20, "values of the other device")
             until(lambda: gateway.uplink()["quarantined_total"] > 5, "refusals")
-            assert gateway.uplink()["backlog"] < 50
+            until(lambda: gateway.uplink()["backlog"] < 50, "a short backlog")
             assert gateway.log.count("messages on a topic were rejected") == 1
             assert "payload too large" in gateway.log
             check_rows(rows(listener, "plant/d2"), unit=2, plant=plant)

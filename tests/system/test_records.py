@@ -19,6 +19,7 @@ from tests.system.process import dump_journal
 from tests.system.small_disks import small_disk
 from tests.system.waiting import LOOPBACK, until
 from tests.system.wire import Wire
+from tests.timeouts import scaled_timeout
 
 __all__ = ["small_disk"]  # fixtures
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
@@ -51,7 +52,7 @@ def press():
 
     with (
         pymodbus_server(unit=1, bits=[[False] * 16] * 2, words=[[0] * 8] * 2) as port,
-        ModbusTcpClient(LOOPBACK, port=port, timeout=20) as client,
+        ModbusTcpClient(LOOPBACK, port=port, timeout=scaled_timeout(20)) as client,
     ):
         yield Press(client, port)
 
@@ -62,7 +63,7 @@ def status(gateway):
 
 def command(gateway, *arguments):
     program = [sys.executable, "-m", "gateway.cli.main", *arguments, "--state", str(gateway.state)]
-    result = subprocess.run(program, capture_output=True, text=True, check=False, timeout=60)
+    result = subprocess.run(program, capture_output=True, text=True, check=False, timeout=scaled_timeout(60))
     return result.stdout + result.stderr
 
 

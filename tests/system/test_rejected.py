@@ -16,7 +16,7 @@ from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.outage_site import site
 from tests.system.plant import Plant
-from tests.system.process import Gateway
+from tests.system.process import Gateway, dump_journal
 from tests.system.waiting import Background, until
 from tests.timeouts import scaled_timeout
 
@@ -52,8 +52,16 @@ def test_refused_messages_survive_a_kill_and_can_be_resent_or_discarded(
         )
         before = rejected_counts(gateway)
         gateway.kill()
+        committed = {
+            (record.epoch, record.seq)
+            for record in dump_journal(gateway.state)
+            if record.batch.layout.device == "d1"
+        }
         gateway.configure(site(plant, broker.port, publish=[]))
         gateway.start()
+        # The journal repeats the records whose acknowledgement the kill lost, and they are rejected again.
+        gateway.await_connected()
+        until(lambda: not gateway.uplink()["backlog_bytes"], "the end of the backlog")
         after = rejected_counts(gateway)
         assert all(after[topic] >= count for topic, count in before.items())
         assert "not authorized" in command(gateway, "refused")
@@ -63,6 +71,7 @@ def test_refused_messages_survive_a_kill_and_can_be_resent_or_discarded(
         )
         command(gateway, "resend", "broker", "plant/d1", "--to", "allowed")
         until(lambda: len(listener.on("allowed")) == after["plant/d1"], "the stored messages")
+        assert {(message.json["e"], message.json["n"]) for message in listener.on("allowed")} >= committed
         until(lambda: not rejected_counts(gateway), "an empty list")
         until(lambda: "refused" not in json.dumps(gateway.get("/healthz").json), "no warning")
         assert [(line["did"], line["outcome"]) for line in gateway.audit("uplinks")] == [

@@ -75,6 +75,7 @@ def test_a_reload_restarts_only_what_changed(
 
         assert "configuration unchanged" in gateway.reload()
         assert gateway.stop()[0] == 0
+        listener.catch_up()
         assert (plants["d1"].accepted, plants["d2"].accepted, third.accepted) == (2, 1, 1)
         assert len(listener.on("plant/d2/still")) == 1, "an unchanged value was reported again"
         counts = counts_of(listener, "plant/d2", "changed/d2")
@@ -118,6 +119,7 @@ def test_reload_keeps_the_backlog_and_messages_in_flight(
         gateway.await_connected()
         until(lambda: gateway.uplink()["backlog"] < 10, "the backlog to go")
         assert gateway.stop()[0] == 0
+        listener.catch_up()
         counts = counts_of(listener, "plant/d1")
         assert counts == list(range(1, len(counts) + 1)), "values are missing"
         assert in_flight > 8
@@ -148,6 +150,7 @@ def test_topic_change_loses_no_values(
         until(lambda: len(listener.on("changed/d1")) > 20, "values on the new topic")
         until(lambda: gateway.uplink()["backlog"] < 10, "the backlog to go")
         assert gateway.stop()[0] == 0
+        listener.catch_up()
         counts = counts_of(listener, "plant/d1", "changed/d1")
         assert sorted(counts) == list(range(1, len(counts) + 1)), "values are missing"
 

@@ -85,7 +85,9 @@ def test_webhook_keeps_its_connection_and_never_returns_to_an_older_record(make_
 def test_mqtt_link_adopts_devices_and_patterns_without_reconnecting(tmp_path, make_gateway):
     def publish(topic, payload, *options):
         command = [require("mosquitto_pub"), "-h", LOOPBACK, "-p", str(broker.port), "-q", "1", "-t", topic]
-        subprocess.run([*command, "-m", json.dumps(payload), *options], check=True, timeout=60)
+        subprocess.run(
+            [*command, "-m", json.dumps(payload), *options], check=True, timeout=scaled_timeout(60)
+        )
 
     def await_value(device, *expected):
         until(lambda: f"{device}/v" in gateway.points() and shown(gateway, device) == expected, device)

@@ -94,6 +94,7 @@ def test_send_time_corrections_apply_to_backlog_and_values_arrive_once(rig: Any,
     until(lambda: gateway.uplink()["backlog"] > 2 * AT_LEAST, "more on top")
     back(gateway, wire)
     assert gateway.stop()[0] == 0
+    listener.catch_up()
 
     waited = late(listener, "corrected/d1")
     assert len(waited) > AT_LEAST // 3  # the backlog is shared by two rules
@@ -138,6 +139,7 @@ def test_ten_corrections_under_load_lose_no_value_and_no_link(
             received_count = len(listener.heard)
             until(lambda heard=received_count: len(listener.heard) > heard + 20 * DEVICES, "values after it")  # type: ignore[misc]  # a default is bound now
         assert gateway.stop()[0] == 0
+        listener.catch_up()
         assert plant.accepted == 1
         for unit, served in plant.counts.items():
             rows = [message.json for iteration in "01" for message in listener.on(f"t{iteration}/d{unit}")]
@@ -161,6 +163,7 @@ def test_reverting_a_topic_with_a_backlog_does_not_block_delivery(rig: Any) -> N
         gateway.reload()
     back(gateway, wire)
     assert gateway.stop()[0] == 0
+    listener.catch_up()
     counts = counts_of(listener, "plant/d1")
     assert sorted(counts) == list(range(1, len(counts) + 1)), "a value is missing or came twice"
     assert counts[-1] == max(counts), "an old value came last"
@@ -186,6 +189,7 @@ def test_changed_expression_does_not_alter_journalled_values(rig: Any) -> None:
     until(lambda: gateway.uplink()["backlog"] > recorded + AT_LEAST, "more on top")
     back(gateway, wire)
     assert gateway.stop()[0] == 0
+    listener.catch_up()
     rows = {
         (message.json["e"], message.json["n"]): message.json["v"]
         for message in listener.on("plant/d1")
@@ -214,6 +218,7 @@ def test_topic_corrected_while_stopped_applies_to_the_backlog(rig: Any) -> None:
     until(lambda: gateway.uplink()["backlog"] > AT_LEAST, "the backlog to be known")
     back(gateway, wire)
     assert gateway.stop()[0] == 0
+    listener.catch_up()
     assert "no longer configured" not in gateway.log
     assert len(late(listener, "corrected/d1")) > AT_LEAST
     positions = [(message.json["e"], message.json["n"]) for message in listener.on("corrected/d1")]

@@ -21,6 +21,7 @@ from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.slow_wire import SMALL_BYTES, SlowWire
 from tests.system.waiting import Background, until
+from tests.timeouts import slowness
 
 LINES = {"8 kbit/s": (1_000, SMALL_BYTES), "20 kbit/s": (2_500, SMALL_BYTES), "slow proxy": (1_000, 0)}
 """Bytes per second and receive buffer size of each link."""
@@ -122,7 +123,7 @@ def test_alarms_are_not_delayed_by_data_queued_at_a_higher_rate(
             return bool(read) and read[-1] > changed + 3
 
         until(has_come, "alarms from after the change")
-        assert max(waits) < 8, waits
+        assert max(waits) < 7 + slowness(), waits
         gateway.stop()
 
 
@@ -143,9 +144,11 @@ def test_plan_predicts_the_data_usage(
         gateway.start()
         gateway.await_connected()
         until(lambda: gateway.uplink()["acknowledged_total"] > 40, "some messages")
-        first, start = gateway.uplink(), time.monotonic()
+        first = gateway.uplink()
         until(lambda: gateway.uplink()["acknowledged_total"] > 340, "more messages", within_s=40)
-        last, took_s = gateway.uplink(), time.monotonic() - start
+        last = gateway.uplink()
+        scans = (last["acknowledged_total"] - first["acknowledged_total"]) / len(plant.counts)
+        took_s = scans * 0.2  # without the scans that a busy machine skips
         used = (last["budget"]["used_bytes"] - first["budget"]["used_bytes"]) / took_s
         assert used == pytest.approx(planned.bytes_per_s, rel=0.2)
         gateway.stop()

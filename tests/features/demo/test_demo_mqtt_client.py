@@ -47,7 +47,7 @@ def test_messages_round_trip_through_mosquitto(level: Level, tmp_path: Path) -> 
             writer.publish("a/b", payload)
         received: list[Message] = []
         while len(received) < len(payloads):
-            more = reader.messages(wait_s=5.0)
+            more = reader.messages(wait_s=scaled_timeout(5))
             assert more, "nothing came within 5 s"
             received += more
         assert [message.payload for message in received] == payloads

@@ -36,7 +36,7 @@ def plant() -> Iterator[tuple[subprocess.Popen[bytes], int]]:
 
 
 def mbpoll(port: int, *arguments: str) -> str:
-    command = ["mbpoll", "-m", "tcp", "-0", "-1", "-q", "-p", str(port), *arguments]
+    command = ["mbpoll", "-m", "tcp", "-0", "-1", "-q", "-o", "10", "-p", str(port), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=scaled_timeout(20), check=False)
     return done.stdout + done.stderr
 

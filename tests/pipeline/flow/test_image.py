@@ -115,13 +115,15 @@ def test_span_values_use_a_quarter_of_the_memory_and_read_back_unchanged() -> No
     points = [Point(device="d", tag=f"t{number}", type=ValueType.FLOAT) for number in range(1_000)]
     spans = Layout(device="d", scan="", points=points, is_of_spans=True)
     image = Image([spans])
-    tracemalloc.start()
+    tracemalloc.start(10)
     try:
         image.update(
             Batch(layout=spans, values=tuple([number / 7 for number in range(1_000)]), received_ns=10)
         )
         compacted = compact([number / 7 for number in range(1_000)])
-        assert tracemalloc.get_traced_memory()[0] < 14_000, "floats in a tuple take 32,000 bytes"
+        this_test = tracemalloc.Filter(inclusive=True, filename_pattern=__file__, all_frames=True)
+        traces = tracemalloc.take_snapshot().filter_traces([this_test]).traces  # not other threads
+        assert 4_000 < sum(trace.size for trace in traces) < 14_000, "floats in a tuple take 32,000 bytes"
     finally:
         tracemalloc.stop()
     values = tuple([number / 7 for number in range(1_000)])

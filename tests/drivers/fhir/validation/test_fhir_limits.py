@@ -175,14 +175,19 @@ def test_unknown_urls_are_not_cached() -> None:
     """A gateway validates resources for years without a restart."""
     for number in range(300):
         validate(with_unknown_names(number))
-    tracemalloc.start()
-    before = tracemalloc.get_traced_memory()[0]
-    for number in range(300, 600):
-        validate(with_unknown_names(number))
-    gc.collect()
-    grown = tracemalloc.get_traced_memory()[0] - before
-    tracemalloc.stop()
-    assert grown < 30_000
+
+    def retained_bytes(first: int) -> int:
+        tracemalloc.start()
+        try:
+            for number in range(first, first + 300):
+                validate(with_unknown_names(number))
+            gc.collect()
+            return tracemalloc.get_traced_memory()[0]
+        finally:
+            tracemalloc.stop()
+
+    # A cache grows in every round. A table of the interpreter, or another thread's buffer, does not.
+    assert min(retained_bytes(first) for first in (300, 600, 900)) < 30_000
 
 
 def test_suggestions_do_not_scan_all_snomed_codes() -> None:

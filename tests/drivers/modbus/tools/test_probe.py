@@ -146,7 +146,16 @@ def test_timeouts_and_unexpected_responses_are_distinguished(address: str) -> No
             running.send("clear")
             running.send(f"fault {rule}")
             host = running.addresses[0]
-            done = run("probe", "--host", host, "1", "hr:0", "--timeout", "200ms", columns=200)
+            done = run(
+                "probe",
+                "--host",
+                host,
+                "1",
+                "hr:0",
+                "--timeout",
+                "200ms" if rule == "silence" else "10s",
+                columns=200,
+            )
             assert done.returncode == 1
             assert expected in done.stdout
 

@@ -51,7 +51,7 @@ def map_file(tmp_path: Path) -> str:
 
 def mbpoll(*arguments: str) -> str:
     done = subprocess.run(
-        ["mbpoll", "-0", "-1", "-q", *arguments],
+        ["mbpoll", "-0", "-1", "-q", "-o", "10", *arguments],
         capture_output=True,
         text=True,
         timeout=scaled_timeout(20),

@@ -185,7 +185,7 @@ def test_pymodbus_reads_and_writes_our_server() -> None:
 
 
 def mbpoll(port: int, *arguments: str) -> str:
-    command = [require("mbpoll"), "-1", "-0", "-a", str(UNIT), "-p", str(port), *arguments]
+    command = [require("mbpoll"), "-1", "-0", "-o", "10", "-a", str(UNIT), "-p", str(port), *arguments]
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=scaled_timeout(PATIENCE_S), check=False
     )

@@ -305,7 +305,7 @@ def test_a_pymodbus_client_uses_our_slaves_over_tcp(mode: Mode) -> None:
 
 
 def mbpoll(path: Path, *arguments: str) -> str:
-    options = ["-m", "rtu", "-b", str(BAUD), "-P", "none", "-1", "-0", "-a", "17"]
+    options = ["-m", "rtu", "-b", str(BAUD), "-P", "none", "-1", "-0", "-o", "10", "-a", "17"]
     command = [require("mbpoll"), *options, *arguments[:-1], str(path), *arguments[-1].split()]
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=scaled_timeout(PATIENCE_S), check=False
