@@ -178,10 +178,29 @@ def only_deletions_delete(history: History) -> Iterator[str]:
             if stored is None or stored.is_private or site not in rule.at:
                 continue
             older = history.find_write(write.key, stored.value)
-            if older is None or older not in write.ancestors:
+            if older is None or older not in write.ancestors or _is_retried_step(history, older, write):
                 continue
             if not (_counts_as_new(history, older) or _is_chosen_unaware(history, older, write)):
                 yield f"{site} ends with {stored.value[:70]!r}, which the {write} replaced"
+
+
+def _is_retried_step(history: History, older: Write, write: Write) -> bool:
+    """Return whether `write` saw only a step of `older`, which was rolled back and succeeded later."""
+    if older.rule is None or older.rule.all_or_none != "undo" or older.result is Result.REFUSED:
+        return False
+
+    def committed_s(candidate: Write) -> float:  # a write's own site applies it last, and only once
+        applied = (candidate.site, candidate.key, candidate.value)
+        return next(
+            (
+                change.at_s
+                for change in history.transitions
+                if (change.site, change.key, change.after) == applied
+            ),
+            candidate.began_s,
+        )
+
+    return committed_s(write) < committed_s(older)
 
 
 def _may_remove(history: History, change: Transition) -> bool:

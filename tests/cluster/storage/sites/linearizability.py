@@ -32,8 +32,12 @@ class Porcupine:
         Each write has `value` and `begin`, plus `end` if it was confirmed and `expected` if it was
         conditional.
         """
+        # An unconfirmed write that no other one expects can always come last, but doubles the search.
+        history = list(writes)
+        expected = {write.get("expected") for write in history}
+        history = [write for write in history if "end" in write or write["value"] in expected]
         done = subprocess.run(
-            [self._program], input=json.dumps(list(writes)), capture_output=True, text=True, check=True
+            [self._program], input=json.dumps(history), capture_output=True, text=True, check=True
         )
         assert done.stdout.strip() in {"Ok", "Illegal"}, done.stdout
         return done.stdout.strip() == "Ok"

@@ -38,9 +38,9 @@ def test_steps_are_undone_at_all_sites_under_faults() -> None:
 
 
 @pytest.mark.long
-def test_steps_are_undone_over_many_seeds() -> None:
-    for seed in range(SEEDS, 40):
-        simulate_steps(seed)
+@pytest.mark.parametrize("seed", range(SEEDS, 40))
+def test_steps_are_undone_over_many_seeds(seed: int) -> None:
+    simulate_steps(seed)
 
 
 def assert_detected(simulation) -> None:
