@@ -115,3 +115,8 @@ def test_package_gets_one_version_of_every_library_of_the_extras(python: str) ->
     locked = re.findall(r"(?m)^(\S+)==", subprocess.check_output(command, text=True))
     assert len(locked) == len(set(locked))
     assert {Requirement(need).name for needs in EXTRAS.values() for need in needs} <= set(locked)
+
+
+def test_the_tests_for_the_lowest_versions_exist():
+    lines = (ROOT / "tests/packages/lowest.txt").read_text().splitlines()
+    assert [line for line in lines if not line.startswith("#") and not any(ROOT.glob(line))] == []
