@@ -149,7 +149,7 @@ def test_needed_manual_corrections_are_reported(tmp_path: Path) -> None:
         ("csv", "a;b\n1;2\n", "input:1:1: found no header"),
         ("csv", b"name\0,address", "input:1:1: found a zero byte"),
         ("telegraf", "[[inputs", "input:1:"),
-        ("telegraf", "a" + ".a" * 5000 + "=1", "input:1:1: found more than"),
+        ("telegraf", "a" + ".a" * 500 + "=1", "input:1:1: found more than"),
         ("telegraf", "a=" + "[" * 50_000, "input:1:1: found too many nesting levels"),
         ("thingsboard", "[" * 50_000, "input:1:"),
         ("homeassistant", "[" * 50_000, "input:1:"),
