@@ -1,4 +1,4 @@
-"""The gateway runs with any one folder of `gateway/features` removed, and reports the missing feature."""
+"""The gateway runs with one or all folders of `gateway/features` removed, and reports what is missing."""
 
 import os
 import subprocess
@@ -41,11 +41,20 @@ COMMANDS = {
 
 
 @pytest.mark.parametrize(
-    "name", [name if name == "alarms" else pytest.param(name, marks=pytest.mark.long) for name in NAMES]
+    "names",
+    [
+        pytest.param(NAMES, id="all"),
+        *(
+            pytest.param([name], id=name, marks=() if name == "alarms" else pytest.mark.long)
+            for name in NAMES
+        ),
+    ],
 )
-def test_the_gateway_runs_without_a_feature(name, plant, tmp_path):
-    project = project_without(tmp_path / "project", f"gateway/features/{name}")
-    missing = f"feature {name} is not installed"
+def test_the_gateway_runs_without_a_feature(names, plant, tmp_path):
+    project = project_without(tmp_path / "project", f"gateway/features/{names[0]}")
+    for name in names[1:]:
+        (project / "gateway/features" / name).unlink()
+    sections = {key: value for name in names for key, value in SECTIONS.get(name, {}).items()}
 
     def run(*args):
         return subprocess.run(
@@ -59,18 +68,20 @@ def test_the_gateway_runs_without_a_feature(name, plant, tmp_path):
     console = start_site(
         tmp_path / "site",
         plant,
-        lambda config: config.update(SECTIONS.get(name, {})),
+        lambda config: config.update(sections),
         python_path=str(project),
     )
     gateway = console.gateway
     try:
         until(lambda: gateway.status()["points"]["good"], "values")
         assert gateway.get("/metrics").code == 200
-        assert (missing in gateway.log) is (name in SECTIONS)
-        assert (missing in gateway.get("/healthz").body.decode()) is (name in SECTIONS)
         checked = run("check", str(gateway.config_dir))
-        assert (missing in checked.stdout + checked.stderr) is (name in SECTIONS)
-        assert name not in COMMANDS or missing in run(COMMANDS[name]).stderr
+        for name in names:
+            missing = f"feature {name} is not installed"
+            assert (missing in gateway.log) is (name in SECTIONS)
+            assert (missing in gateway.get("/healthz").body.decode()) is (name in SECTIONS)
+            assert (missing in checked.stdout + checked.stderr) is (name in SECTIONS)
+            assert name not in COMMANDS or missing in run(COMMANDS[name]).stderr
         assert run("--help").returncode == 0
 
         administrator = console.client("anna")
