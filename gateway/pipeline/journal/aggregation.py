@@ -135,6 +135,8 @@ class LaneAggregation:
         lane_tracks[name] = track
         if track.held is not None and track.held.key[0] != sample.key[0]:
             track.hold_until(run_end_ns(track.held, self._runs))
+        if sample.time_ns <= self._spans.from_ns and not (track.held and is_late(track.held, sample)):
+            track.point = sample.point  # reading starts before the spans, when the unit may have been another
         return track
 
     def _end_values(self, tracks: Iterable[Track], at_ns: int) -> None:

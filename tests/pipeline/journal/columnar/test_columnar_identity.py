@@ -22,6 +22,7 @@ from tests.pipeline.journal.columnar.compacting import (
     START_NS,
     Site,
     exactly,
+    layout,
     record_plant,
 )
 from tests.pipeline.journal.support import JOURNAL_DIR
@@ -92,6 +93,16 @@ def test_hourly_results_are_identical_after_the_values_have_expired(seed):
     site.compact()
     assert set(site.stages()[:-1]) == {Stage.AGGREGATES}
     assert [exactly(site.rows(**query)) for query in asked] == before
+
+
+def test_aggregates_do_not_have_a_unit_that_was_replaced_before_their_range():
+    site = Site()
+    for unit in ("bar", "kPa", "kPa", "kPa"):
+        site.put(layout("tank", ("pressure",), unit), [1.0])
+        site.wait(SECOND_NS)
+    site.seal()
+    rows = site.rows(from_ns=START_NS + 2 * SECOND_NS, to_ns=START_NS + 3 * SECOND_NS, every_ns=SECOND_NS)
+    assert [row.point.unit for row in rows] == ["kPa"]
 
 
 def test_journal_dump_is_identical_before_and_after_compaction(monkeypatch):
