@@ -98,7 +98,7 @@ class Commands:
     async def _send_request(self, step: Step) -> Reply:
         if self._queue.link is Link.LOST:
             return Lost(None, was_sent=False)
-        reply = self._queue.urgent.add(step.unit, step.pdu, step.deadline_ns)
+        reply = self._queue.urgent.add(step.unit, step.pdu, step.deadline_ns, step.is_withdrawn)
         self._queue.fill(self._clock.monotonic_ns())
         self._endpoint.flush()
         return await reply

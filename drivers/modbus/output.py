@@ -27,7 +27,7 @@ from drivers.modbus.wire.client import (
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.core.clock import Clock
 from gateway.core.command import Command, Outcome, RefusalCause
-from gateway.core.late_inhibition import reject_if_inhibited
+from gateway.core.late_inhibition import inhibition_check, reject_if_inhibited
 
 _ALL_BITS: Final = 0xFFFF
 READ_BACK_WAIT_S: Final = 0.05  # delay between readback attempts
@@ -63,6 +63,7 @@ class Step(msgspec.Struct, frozen=True):
     unit: int
     pdu: bytes
     deadline_ns: int
+    is_withdrawn: Callable[[], bool] | None = None  # called when its turn comes
 
 
 SendRequest: TypeAlias = Callable[[Step], Awaitable[Event | None]]
@@ -255,7 +256,10 @@ class OutputWriter:
         if command is not None and (rejection := reject_if_inhibited(command)) is not None:
             return Failure(rejection.outcome, rejection.reason, rejection.cause)
         request = output.write_pdu(data)
-        event = await self.send_request(Step(output.unit, request, deadline_ns))
+        is_inhibited = None if command is None else inhibition_check(command)
+        event = await self.send_request(Step(output.unit, request, deadline_ns, is_inhibited))
+        if event is None and command is not None and (rejection := reject_if_inhibited(command)) is not None:
+            return Failure(rejection.outcome, rejection.reason, rejection.cause)
         if isinstance(event, Response):
             return None
         outcome, reason = outcome_of(event)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from drivers.modbus.wire.client import Event, Lost
@@ -15,19 +16,20 @@ URGENT_MAX: Final = 256  # maximum number of queued command requests; more are r
 _READS: Final = frozenset({1, 2, 3, 4})  # function codes
 
 Reply: TypeAlias = Event | None
-"""The result of a request; None if its deadline passed before it was sent."""
+"""The result of a request; None if it expired or was withdrawn before it was sent."""
 
 
 class Request:
     """One request of a command. It is sent before any queued read."""
 
-    __slots__ = ("deadline_ns", "pdu", "reply", "sent_ns", "unit", "was_cut")
+    __slots__ = ("deadline_ns", "is_withdrawn", "pdu", "reply", "sent_ns", "unit", "was_cut")
 
     def __init__(self, *, unit: int, pdu: bytes, deadline_ns: int, answer: asyncio.Future[Reply]) -> None:
         self.unit = unit
         self.pdu = pdu
         self.deadline_ns = deadline_ns
         self.reply = answer
+        self.is_withdrawn: Callable[[], bool] | None = None
         self.sent_ns = 0
         self.was_cut = False  # the peer closed the connection instead of responding to this request
 
@@ -50,10 +52,13 @@ class CommandRequests:
         self._rejected += is_full
         return not is_full
 
-    def add(self, unit: int, pdu: bytes, deadline_ns: int) -> asyncio.Future[Reply]:
-        """Queue a request and return a future for its reply."""
+    def add(
+        self, unit: int, pdu: bytes, deadline_ns: int, is_withdrawn: Callable[[], bool] | None = None
+    ) -> asyncio.Future[Reply]:
+        """Queue a request and return a future for its reply. `is_withdrawn` is called at its turn."""
         future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         request = Request(unit=unit, pdu=pdu, deadline_ns=deadline_ns, answer=future)
+        request.is_withdrawn = is_withdrawn
         self._pending.add(request)
         future.add_done_callback(lambda _future: self._pending.discard(request))
         self.waiting.append(request)
@@ -68,12 +73,12 @@ class CommandRequests:
         return True
 
     def take(self, now_ns: int) -> Request | None:
-        """Dequeue the next request that is neither done nor expired, or return None."""
+        """Dequeue the next request that is not done, expired or withdrawn, or return None."""
         while self.waiting:
             request = self.waiting.popleft()
             if request.reply.done():
                 continue
-            if now_ns < request.deadline_ns:
+            if now_ns < request.deadline_ns and not (request.is_withdrawn and request.is_withdrawn()):
                 return request
             request.reply.set_result(None)
         return None

@@ -12,6 +12,12 @@ INHIBITION: Final[ContextVar[Callable[[str], str] | None]] = ContextVar("inhibit
 """Returns why `device/tag` is inhibited, or "". Set in the task that calls `CommandTarget.execute`."""
 
 
+def inhibition_check(command: Command) -> Callable[[], bool]:
+    """Return a function that tells any task whether the tag is inhibited. Call this within `execute`."""
+    inhibition = INHIBITION.get()
+    return lambda: inhibition is not None and bool(inhibition(command.target))
+
+
 def reject_if_inhibited(command: Command) -> CommandResult | None:
     """Return the rejection of a command whose tag is inhibited now, or None. Call it within `execute`."""
     inhibition = INHIBITION.get()
