@@ -97,6 +97,7 @@ class ManualOverrides(Part):
         self._expiry: Final = OverrideExpiry(clock)
         self._redate_ns = 0  # monotonic time of the next attempt after a failure
         self._active = Interventions()
+        self._overdue: list[Intervention] = []  # those of the last warning
         self._overflows = 0
         self.load_error = ""  # why the stored overrides could not be read at startup
 
@@ -257,8 +258,15 @@ class ManualOverrides(Part):
                 for intervention in expired
                 if intervention in self._active.for_tag(intervention.tag)
             ]
-            if still_active:
+            if not still_active:
+                return
+            try:
                 await self._remove(still_active, by=GATEWAY, why="expired")
+            except StorageError as error:
+                if still_active != self._overdue:
+                    facts = {"tag": still_active[0].tag, "tags": len(still_active), "reason": str(error)}
+                    _log.warning("expired overrides stay until their end can be stored", extra=facts)
+                self._overdue = still_active
 
     async def _remove(
         self, released: tuple[Intervention, ...] | list[Intervention], *, by: str, why: str
