@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from gateway.core.command import Command, CommandResult, Operation, Outcome, PartResult
+from gateway.core.errors import StorageFull
 from gateway.core.formatting import format_count
 from gateway.core.point import Value
 from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
@@ -159,8 +160,11 @@ class Audit:
             torn = [*self._bridges.open()[1], *self._interventions.open()[1]]
             for key, records in unfinished.items():
                 final = list(_final_records(records, now_ns))
-                for record in final:
-                    self._commands.append(_json(record), sync=False)
+                try:
+                    for record in final:
+                        self._commands.append(_json(record), sync=False)
+                except StorageFull as error:  # the next start finds the command unfinished again
+                    problems.append(f"cannot record that command {final[-1].id} was interrupted: {error}")
                 accepted[key] = _known_command(final[-1])
             self._commands.sync()
         return AuditContents(
