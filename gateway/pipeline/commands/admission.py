@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.core.abilities import implements
 from gateway.core.clock import Clock
 from gateway.core.command import (
@@ -63,7 +64,7 @@ class Admission:
         self.inhibition: Final = inhibition
         self._last_ns: dict[str, int] = {}  # by target: when the last command was accepted
         self._ids_made = 0
-        self._started_ns: Final = clock.wall_ns()
+        self._run_id: Final = current_environment().random_bytes(8).hex()  # the clock can repeat after a boot
         self.points: Mapping[str, Writable] = {}
         self.queues: Final = PointQueues()
 
@@ -75,7 +76,7 @@ class Admission:
     def new_id(self) -> str:
         """Return a unique id for a command that has none."""
         self._ids_made += 1
-        return f"gw-{self._started_ns:x}-{self._ids_made}"
+        return f"gw-{self._run_id}-{self._ids_made}"
 
     def command(self, parsed: ParsedCommand, *, issuer: str, policy: Policy, selection: str = "") -> Command:
         """Build a `Command` from a parsed message, generating an id if it has none."""
