@@ -18,6 +18,7 @@ from gateway.pipeline.bridges.route import BAD_CODE, Route, TargetKind
 _log = logging.getLogger("gateway.bridge")
 
 RETRY_DELAY_NS: Final = 1_000_000_000  # retry delay after a transient rejection
+_BUSY_NS: Final = 10_000_000_000  # a target that is busy for longer is treated like an offline one
 # Limit (Commands): Edges of a switching signal that wait for one bridge target.
 # Beyond: Only the newest is written, and health has a warning for a minute.
 EDGES_MAX: Final = 64
@@ -307,10 +308,11 @@ class ActiveRoute:
         self.not_before_ns = now_ns + RETRY_DELAY_NS
         self.obstacle = result.reason
         is_set_point = self.route.kind is TargetKind.SET_POINT
+        has_expired = result.outcome is Outcome.EXPIRED or now_ns - unsent.since_ns > _BUSY_NS
         self.queue.insert(0, unsent)
         if self.is_stopped or (self.is_held and is_set_point):
             self.discard()
-        elif result.cause is not RefusalCause.BUSY or result.outcome is Outcome.EXPIRED:
+        elif result.cause is not RefusalCause.BUSY or has_expired:
             self.block(result.reason)
         elif is_set_point:
             self._keep_newest()

@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import (
@@ -18,6 +19,7 @@ from gateway.core.command import (
     RefusalCause,
 )
 from gateway.core.ports import CommandTarget
+from gateway.core.pulses import BusyTarget
 from gateway.core.role import Role
 from gateway.core.tasks import RunInThread
 from gateway.pipeline.commands.admission import Admission
@@ -224,6 +226,9 @@ class Gatekeeper:
             return await self._reject_automatic(command, rejected.result(command))
         queue = self._admission.points[command.target].queue
         rejected = self._admission.check_point_state(command, queue) or self._admission.check_online(command)
+        if rejected is None and implements(route, BusyTarget):
+            busy = route.busy_reason(command.device, command.tag)
+            rejected = rejection(busy, RefusalCause.BUSY) if busy else None
         if rejected is not None:
             return await self._reject_automatic(command, rejected.result(command, is_passing=True))
         queue_entry = self._queues.enter(command, queue, is_counted=False)
@@ -242,6 +247,8 @@ class Gatekeeper:
             self._last_bridge_rejections.pop(command.target, None)
             self._admission.record_acceptance(command)
             result = await self._execution.send(command, route, lambda: None)
+            if result.outcome is Outcome.REJECTED and result.cause is RefusalCause.INHIBITED:
+                result = msgspec.structs.replace(result, is_passing=True)  # while it waited in the driver
             self._ledger.report(command, result, is_listed=not result.is_passing)
         finally:
             self._queues.leave(queue_entry)
