@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from gateway.core.point import Value
-from gateway.core.quality import COMM_LOST, NOT_YET_READ, Quality
+from gateway.core.quality import COMM_LOST, NOT_YET_READ, STALE, Quality
 from gateway.pipeline.bridges.active_route import ActiveRoute
 from gateway.pipeline.bridges.route import TargetKind
 
@@ -26,17 +26,28 @@ class _Held(NamedTuple):
 class Backlog:
     """Holds the newest past event of each route whose source has just connected. Times are monotonic."""
 
-    def __init__(self) -> None:
+    def __init__(self, started_ns: int) -> None:
+        self._started_ns: Final = started_ns
         self._held: Final[dict[ActiveRoute, _Held]] = {}
+        # More of a backlog can follow a short pause, or the response to an interrogation.
+        self._open_until_ns: dict[ActiveRoute, int] = {}
 
     def hold(self, active: ActiveRoute, value: Value, quality: Quality, *, age_ns: int, now_ns: int) -> bool:
         """Keep an event and return True if it is from before the connection. `age_ns` is 0 if unknown."""
         route, seen = active.route, active.seen
-        is_returning = (seen is None or seen[1] & _UNREACHABLE) and not quality & _UNREACHABLE
-        if not is_returning or route.kind is TargetKind.SET_POINT or not route.has_true_events:
+        if quality & _UNREACHABLE or route.kind is TargetKind.SET_POINT or not route.has_true_events:
             return False
-        if age_ns < _AGE_NS_MIN and not route.sends_backlog_first:
-            return False
+        # The previous process may have executed an event from before the start. The age of an event from
+        # the future is unknown, because one of the clocks is wrong.
+        is_current = abs(age_ns) < _AGE_NS_MIN and age_ns <= now_ns - self._started_ns
+        is_returning = seen is None or seen[1] & _UNREACHABLE
+        if is_current:
+            if not (is_returning and route.sends_backlog_first):
+                return False
+        elif seen is None or seen[1] & (_UNREACHABLE | STALE):  # stale: reading was paused
+            self._open_until_ns[active] = now_ns + _HOLD_NS_MAX
+        elif now_ns >= self._open_until_ns.get(active, now_ns):
+            return False  # one of the clocks is wrong
         earlier = self._held.get(active)
         active.replaced += earlier is not None
         self._held[active] = _Held(value, quality, now_ns if earlier is None else earlier.first_ns, now_ns)
@@ -48,6 +59,8 @@ class Backlog:
 
     def pop_ended(self, now_ns: int | None) -> Iterator[tuple[ActiveRoute, Value, Quality]]:
         """Remove and yield the last state of each backlog that has ended. None ends them all."""
+        if now_ns is not None:
+            self._open_until_ns = {active: ns for active, ns in self._open_until_ns.items() if now_ns < ns}
         for active, held in list(self._held.items()):
             if now_ns is None or now_ns - held.last_ns >= _PAUSE_NS or now_ns - held.first_ns >= _HOLD_NS_MAX:
                 del self._held[active]

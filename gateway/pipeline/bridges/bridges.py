@@ -54,7 +54,7 @@ class Bridges(FlowService[BridgePlan]):
         self._commands = commands
         self._read = read
         self._comparison = Comparison(read=read, device_has=device_has)
-        self._backlog = Backlog()
+        self._backlog = Backlog(clock.monotonic_ns())
         self._clock = clock
         self._launch = launch
         self._lanes: dict[str, Lane] = {}

@@ -335,6 +335,7 @@ def test_buffered_events_are_not_replayed(bridged, source, age_s, target, writte
         assert await plant.after(source, True, False, True, source_time_ns=old()) == written
         plant.put(source, None)
         assert await plant.after(source, False, True, source_time_ns=old()) == []
+        await asyncio.sleep(10)
         assert await plant.after(source, False, True, source_time_ns=old()) == [False, True], "a slow clock"
 
 
