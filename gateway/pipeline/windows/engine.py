@@ -181,7 +181,7 @@ class TimeWindows:
             yield saved
 
     def pop_finished_ns(self) -> int:
-        """Return the length of the longest `every` span that has ended since the last call, or 0."""
+        """Return the length of the longest `every` span ended or stepped since the last call, or 0."""
         finished_ns, self._finished_ns = self._finished_ns, 0
         return finished_ns
 
@@ -323,6 +323,8 @@ class TimeWindows:
                 for result_batch in group.clock_was_set(wall_ns, monotonic_ns, is_sure=is_sure):
                     self._record_finished(group)
                     yield self._with_time_quality(result_batch)
+                if is_long(group.plan.every):  # save now, or a backfill would count the skipped time
+                    self._record_finished(group)
                 group.pack()
             if is_sure and isinstance(group, SpanGroup):
                 group.unsure_since_ns = None

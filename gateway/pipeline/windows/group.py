@@ -170,7 +170,9 @@ class SpanGroup:
         covered_ns = max(self._covered_ns, old_ns)
         if end_ns is not None:
             self.clock_offset_ns, self._covered_ns = wall_ns - monotonic_ns, covered_ns
+            update_ns = wall_ns + max(0, self.next_ns - old_ns) if self.plan.so_far else NEVER_NS
             self._continue_until(end_ns, wall_ns)
+            self.next_ns = min(self.next_ns, update_ns)  # a step does not postpone the next update
         else:
             left = self._left
             if self._was_read_in_span_of(wall_ns, monotonic_ns):
@@ -490,7 +492,7 @@ class SpanGroup:
             if saved.start_ns == self.start_ns != NEVER_NS:
                 running.before, running.unknown_from_ns = saved.state, saved.until_ns
                 running.known_from_ns = monotonic_ns  # a lower bound: the span may end without a value
-                running.is_partial = running.spans is not None
+                running.is_partial = True  # even if a clock that was set back hides the gap
                 self._has_earlier_values = True
                 if is_long(self.plan.every) and saved.until_ns > wall_ns:
                     self._covered_ns = saved.until_ns
