@@ -2,7 +2,22 @@
 
 from __future__ import annotations
 
-from tests.simulation.gateway.parts import camera, dnp3, history, host, iec104, modbus, opcua, uplinks
+from tests.simulation.gateway.parts import (
+    actuator,
+    bridges,
+    camera,
+    commands,
+    dnp3,
+    history,
+    host,
+    iec104,
+    meter,
+    modbus,
+    opcua,
+    press,
+    tank,
+    uplinks,
+)
 from tests.simulation.gateway.parts.device import DEVICES
 from tests.simulation.gateway.parts.part import Part
 from tests.simulation.gateway.story import Site
@@ -25,6 +40,15 @@ PARTS: dict[str, type[Part]] = {
         dnp3.Master,
         opcua.Mes,
         history.History,
+        actuator.Actuator,
+        actuator.Operator,
+        commands.Commands,
+        bridges.Follower,
+        bridges.Bay,
+        bridges.Lever,
+        meter.Meter,
+        tank.Tank,
+        press.Press,
     )
 }
 ALWAYS = ("gateway", "disk", "clock")  # present even if a story does not list them

@@ -36,7 +36,7 @@ def test_a_saved_story_obeys_the_laws(path):
 
 def test_two_processes_produce_the_same_trace(tmp_path):
     steps = "wait 2,cloud goes refuse,disk fill,wait 2,disk free,gateway reload,gateway power_cut".split(",")
-    story = Story(1, {name: {} for name in PARTS}, tuple(steps))
+    story = Story(1, {name: {} for name in PARTS if name != "lever"}, tuple(steps))
     (tmp_path / "story.yaml").write_text(str(story))
     command = [sys.executable, "-m", "tests.simulation.gateway", "--trace", "--shrink=0", "--story"]
     output = subprocess.check_output(

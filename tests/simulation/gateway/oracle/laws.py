@@ -2,7 +2,18 @@
 
 from __future__ import annotations
 
-from tests.simulation.gateway.oracle import delivery, health, isolation, truth
+from tests.simulation.gateway.oracle import (
+    alarms,
+    bridges,
+    commands,
+    delivery,
+    figures,
+    health,
+    isolation,
+    overrides,
+    records,
+    truth,
+)
 from tests.simulation.gateway.oracle.timeline import Timeline, Violation
 from tests.simulation.gateway.trace import Trace
 
@@ -23,6 +34,12 @@ LAWS = (
     health.faults_are_named,
     health.working_parts_are_healthy,
     health.everything_recovers,
+    *commands.LAWS,
+    *overrides.LAWS,
+    *bridges.LAWS,
+    *figures.LAWS,
+    *alarms.LAWS,
+    *records.LAWS,
 )
 
 

@@ -121,7 +121,7 @@ class Scada(BrokerUplink):
         elif kind == "DDEATH":
             for tag, _ in self._births.pop(device, {}).values():
                 self.world.arrive(self.name, tag, None, "bad")
-        elif kind in {"DBIRTH", "DDATA"}:
+        elif kind in {"DBIRTH", "DDATA"} and device != "actuator":  # its values cannot be traced
             if kind == "DBIRTH":
                 self._births[device] = {}
             for metric in decode_payload(payload).metrics:

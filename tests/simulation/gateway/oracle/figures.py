@@ -1,0 +1,98 @@
+"""Windows and totals count everything once, and keep what they have counted (docs/windows.md).
+
+The meter's energy rises by 1 a second, so each figure is a number of seconds.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from itertools import combinations, pairwise
+
+from tests.simulation.gateway.oracle.timeline import Timeline, Violation
+from tests.simulation.gateway.oracle.transit import is_working
+
+FIRST_COUNT, POWER, SPAN_S = 1000, 3600, 20
+RUNNING = ("today", "month", "lifetime")
+ROUNDING = 2.1  # a scan at each end
+UPDATE_S = 11
+SAVE_S = 62
+FRESH_S = 13  # three scans and 10 s
+SAME_DAY_S = 7 * 3600  # stories start at 08:00
+
+
+def _shown(timeline: Timeline, tag: str) -> list[tuple[float, float, str]]:
+    rows = [(note.at_s, *note.data[tag]) for note in timeline.trace.noted("figures") if tag in note.data]
+    return [row for row in rows if not row[2].startswith("bad")]
+
+
+def figures_are_true(timeline: Timeline) -> Iterator[Violation]:
+    """No figure exceeds what has happened, and one that misses a part of its span is not good."""
+    for tag in (*RUNNING, "span", "level", "added"):
+        for at_s, value, quality in _shown(timeline, tag):
+            if tag in {"level", "added"}:
+                is_true = math.isclose(value, POWER)
+            elif tag == "span" and quality == "good":
+                is_true = abs(value - SPAN_S) <= ROUNDING + _held_s(timeline, at_s)
+            else:
+                most = at_s if tag in {"today", "span"} else timeline.running_s(0, at_s)
+                is_true = 0 <= value <= most + ROUNDING and (tag == "lifetime" or quality != "good")
+            if not is_true:
+                yield Violation(f"wrong figure: {tag}", f"{value}, {quality} at {at_s:.1f} s")
+
+
+def _held_s(timeline: Timeline, to_s: float) -> float:
+    """Return the longest time for which a reading was current beyond its scan, without becoming stale."""
+    times = [note.at_s for note in timeline.trace.noted("read", "meter") if note.at_s < to_s]
+    return min(FRESH_S, max(later - earlier for earlier, later in pairwise([*times, to_s]))) - 1
+
+
+def running_figures_continue(timeline: Timeline) -> Iterator[Violation]:
+    """A running figure keeps its value across restarts, reloads and clock steps, and goes on counting."""
+    for tag in RUNNING:
+        for (from_s, before, _), (to_s, after, _) in combinations(_shown(timeline, tag), 2):
+            least = before
+            if is_working(timeline, ("meter",), from_s, to_s):
+                steps = len(timeline.clocks(from_s, to_s))
+                least += max(0, to_s - from_s - UPDATE_S - ROUNDING * steps)
+            if (
+                after < least - ROUNDING
+                and _is_saved(timeline, from_s, to_s)
+                and (tag == "lifetime" or _is_same_span(timeline, from_s, to_s))
+            ):
+                detail = f"{before:.1f} at {from_s:.1f} s, {after:.1f} at {to_s:.1f} s"
+                yield Violation(f"figure falls behind: {tag}", detail)
+
+
+def _is_saved(timeline: Timeline, from_s: float, to_s: float) -> bool:
+    """Return whether the state at `from_s` was saved before any restart up to `to_s`."""
+    run = timeline.run_at(from_s)
+    if to_s <= run.to_s or not (run.is_cut or timeline.faults("disk", run.to_s, run.exited_s)):
+        return True
+    return from_s + SAVE_S < run.to_s and not timeline.faults("disk", from_s, from_s + SAVE_S)
+
+
+def _is_same_span(timeline: Timeline, from_s: float, to_s: float) -> bool:
+    """Return whether each step into another day was undone by the next one, in the same run."""
+    for clock, following in pairwise(timeline.trace.clock):
+        is_unset = clock.offset_s < 0 and not clock.is_synchronised
+        if abs(clock.offset_s) < SAME_DAY_S or is_unset or clock.at_s > to_s:
+            continue
+        run = timeline.run_at(following.at_s)
+        if run.exited_s > following.at_s and following.at_s + UPDATE_S < from_s:
+            continue
+        is_undone = abs(following.offset_s) < SAME_DAY_S and run.from_s <= clock.at_s
+        if not (is_undone and from_s <= clock.at_s and following.at_s + UPDATE_S < min(to_s, run.to_s)):
+            return False
+    return True
+
+
+def figures_recover(timeline: Timeline) -> Iterator[Violation]:
+    """After the last repair, each figure has a value."""
+    for note in timeline.trace.noted("figures")[-1:]:
+        for tag, (_, quality) in note.data.items():
+            if quality.startswith("bad"):
+                yield Violation(f"no figure after the repair: {tag}", quality)
+
+
+LAWS = (figures_are_true, running_figures_continue, figures_recover)

@@ -1,0 +1,47 @@
+"""With a handshake, each cycle has a record with its own values (docs/records.md)."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+from tests.simulation.gateway.oracle.timeline import Timeline, Violation
+from tests.simulation.gateway.oracle.transit import is_working, messages
+
+CYCLE_S = 6
+
+
+def force(serial: int) -> int:
+    return 1000 + 7 * serial
+
+
+def each_cycle_is_recorded(timeline: Timeline) -> Iterator[Violation]:
+    """Each cycle is acknowledged and published. Without a fault, that happens promptly and once."""
+    trace = timeline.trace
+    if "press" not in trace.site:
+        return
+    cycles = {note.data: note.at_s for note in trace.noted("cycle")}
+    acknowledged = {note.data: note.at_s for note in trace.noted("acknowledged", "press")}
+    records = [record for _, record in messages(timeline, "record/cycle")]
+    if 0 in acknowledged:
+        yield Violation("acknowledgement without a cycle", f"at {acknowledged[0]:.3f} s")
+    for record in records:
+        serial = record["v"].get("serial")
+        if serial not in cycles or record["v"] != {"serial": serial, "force": force(serial)}:
+            yield Violation("wrong record", str(record))
+    for serial, from_s in cycles.items():
+        to_s, detail = acknowledged.get(serial, math.inf), f"cycle {serial} at {from_s:.3f} s"
+        is_calm = is_working(timeline, ("press",), from_s, from_s + CYCLE_S)
+        # A record that is sent again after a synchronisation has a corrected time.
+        origins = [record["ts"] for record in records if record["v"].get("serial") == serial]
+        if to_s == math.inf or (is_calm and to_s > from_s + CYCLE_S):
+            yield Violation("cycle not acknowledged", detail)
+        elif not origins:
+            yield Violation("acknowledged record lost", detail)
+        elif is_calm and len(set(origins)) < len(origins):
+            yield Violation("cycle recorded twice", detail)
+    if max(cycles.values(), default=0) < trace.healed_s:
+        yield Violation("handshake does not recover", f"after cycle {len(cycles)}")
+
+
+LAWS = (each_cycle_is_recorded,)
