@@ -39,6 +39,7 @@ from gateway.core.admission import Phase
 from gateway.core.bounded import Bound
 from gateway.core.clock import Clock
 from gateway.core.frames import FrameLog
+from gateway.core.ordered_set import OrderedSet
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
@@ -153,7 +154,7 @@ class Server(Protocol):
     def select_ns(self) -> int: ...
 
     @property
-    def clients(self) -> set[Client]: ...
+    def clients(self) -> OrderedSet[Client]: ...
 
     async def read(self, path: Path, span: Span | None = None) -> bytes | None: ...
 

@@ -23,6 +23,7 @@ from gateway.core.admission import Phase
 from gateway.core.clock import Clock
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.frames import FrameDirection, FrameLog
+from gateway.core.ordered_set import OrderedSet
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
 
@@ -65,7 +66,7 @@ class Server(Protocol):
     def services(self) -> Mapping[type[Structure], Service]: ...
 
     @property
-    def clients(self) -> set[ClientConnection]: ...
+    def clients(self) -> OrderedSet[ClientConnection]: ...
 
     def record_rejection(self, host: str, status: int, reason: str) -> None: ...
 

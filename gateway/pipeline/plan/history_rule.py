@@ -188,7 +188,7 @@ def covers_history(subscription: Subscription, history: HistorySection) -> bool:
         return False  # the backlog may be thinned
     if rule.buffer.durability == "spill":
         return False  # values delivered promptly are never written to disk
-    if rule_report.on == "bend":
+    if rule.report.on == "bend":
         return False  # only the corners of the trend are recorded
     slow_min_ns = rule.on_slow_line.min_ns if isinstance(rule.on_slow_line, SlowReport) else None
     if max(rule_report.min_ns, slow_min_ns or 0) > history_report.min_ns:
