@@ -186,6 +186,7 @@ class Hub:
         """
         self._clock = clock
         self._marks_time = marks_time
+        self._unsynchronised_ns = -1  # the latest monotonic time at which a batch was marked
         self._journal = journal
         self._epoch: Final = epoch
         self._seq = 0
@@ -343,7 +344,7 @@ class Hub:
                 monotonic_ns=self._clock.monotonic_ns(),
             )
             if self._marks_time and not self._clock.is_synchronised():
-                unsynchronised.mark(event)
+                self._mark_time(event)
             self._dispatch(event)
         if self._virtual is not None:
             for derived in self._virtual.propagate_overrides(
@@ -374,6 +375,8 @@ class Hub:
                 self.image.snapshot(layout).told_again(feed.reporter.columns) if read is None else (read,)
             )
             for batch in batches:
+                if read is None:  # the image keeps no time quality
+                    self._mark_time(batch)
                 self._emit(feed, batch)
             if feed.reporter.deadline_ns < feed.scheduled_ns:
                 self._schedule(feed)
@@ -415,7 +418,7 @@ class Hub:
         if batch.time_quality:
             unsynchronised.copy_to_value_quality(batch)
         if self._marks_time and not self._clock.is_synchronised():
-            unsynchronised.mark(batch)
+            self._mark_time(batch)
         block = self._expressions.get(batch.layout)
         if block is not None:
             block.apply(batch)
@@ -586,8 +589,12 @@ class Hub:
                 self.put(derived)
 
     def _mark_time(self, batch: Batch) -> None:
+        """Mark a time of the unsynchronised clock, also if it is repeated after the synchronisation."""
         if self._marks_time and not self._clock.is_synchronised():
-            unsynchronised.mark(batch)
+            self._unsynchronised_ns = self._clock.monotonic_ns()
+        elif batch.monotonic_ns > self._unsynchronised_ns:
+            return
+        unsynchronised.mark(batch)
 
     def on_deadline(self, now_ns: int) -> None:
         """Emit the heartbeats, deferred changes and calculated tags that are due."""

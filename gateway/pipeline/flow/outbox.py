@@ -581,6 +581,9 @@ class Outbox:
         """Continue from memory after the last committed record. Return whether that is possible."""
         if self._start[1] and max(committed, hole.after) < self._start:  # number 0 is no record
             return False
+        if hole.upto <= self._start:  # it ends at the start of this run, which is not committed yet
+            self._close(hole)
+            return True
         self._chunk.extend(self._unwritten.between(max(committed, hole.after), hole.upto))
         if self._chunk:
             self._release_reader(hole)  # it would repeat these records

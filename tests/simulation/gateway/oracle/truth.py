@@ -44,7 +44,7 @@ def _has_right_time(timeline: Timeline, arrival: Arrival, value: Value) -> bool:
     clocks = timeline.clocks(from_s, to_s + TIME_ERROR_S)
     corrected = [clock for clock in timeline.clocks(from_s, arrival.at_s) if clock.is_synchronised]
     candidates = {
-        "gateway": [clock for clock in clocks if clock.is_synchronised],
+        "gateway": corrected,  # a Sparkplug birth dates a reading by the present clock
         "gateway-unsynchronised": clocks,
         "gateway-dated": corrected,
         None: clocks + corrected,
