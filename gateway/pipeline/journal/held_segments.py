@@ -37,23 +37,27 @@ def measure(segment: Segment, cursors: Collection[Cursor]) -> HeldSegment:
     totals = {} if metadata is None else row_totals(segment, metadata)
     plain_bytes = sum(size for _, size in totals.values())
     ratio = compression_ratio(segment.size, plain_bytes)
-    owed, may_be_thinned = 0.0, False
+    owed, owed_records, may_be_thinned = 0.0, 0, False
     for cursor in cursors:
         slices = cursor.backlog.between(segment.after, segment.last)
         if not (waiting := sum(part.records for part in slices)):
             continue
         count, size = totals_of(cursor, totals)
         owed += size * ratio * waiting / count if count else sum(part.size_bytes for part in slices)
+        owed_records += waiting
         is_large = cursor.backlog.size_bytes > cursor.limit_bytes * THINNED_CARRIED_SHARE_MAX
         may_be_thinned |= cursor.full is OverflowPolicy.THIN and is_large
     is_trimmed = metadata is not None and metadata.is_trimmed
+    is_columnar = metadata is not None and metadata.columnar is not None
+    is_all_owed = not is_columnar and 0 < sum(count for count, _ in totals.values()) <= owed_records
+    gain = 0 if is_all_owed else (plain_bytes * ratio if is_trimmed else segment.size) - owed
     return HeldSegment(
         segment=segment,
         owed_bytes=round(owed),
-        gain_bytes=max(0, round((plain_bytes * ratio if is_trimmed else segment.size) - owed)),
+        gain_bytes=max(0, round(gain)),
         sealed_ns=None if metadata is None else metadata.elapsed_ns,
         is_trimmed=is_trimmed,
-        is_columnar=metadata is not None and metadata.columnar is not None,
+        is_columnar=is_columnar,
         may_be_thinned=may_be_thinned,
     )
 
