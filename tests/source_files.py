@@ -41,6 +41,16 @@ def python_files(*folders: str) -> list[Path]:
     ]
 
 
+@cache
+def sources() -> dict[str, str]:
+    """Return the text of each module of the product, by its relative path."""
+    return {
+        str(path.relative_to(ROOT)): path.read_text()
+        for package in ("gateway", "drivers", "firmware_bridge")
+        for path in (ROOT / package).rglob("*.py")
+    }
+
+
 def files_with(words: Iterable[str], files: Iterable[Path]) -> list[Path]:
     """Return the files that contain any of the words. This is much faster than parsing all files."""
     return [path for path in files if any(word in (text_of(path) or "") for word in words)]

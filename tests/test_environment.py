@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.test_shared_mechanisms import sources
+from tests.source_files import sources
 
 SIMULATED = re.compile(
     r"gateway/(runtime|pipeline|change|client|uplink|features/(alarms|records))/|gateway/api/http"
@@ -23,6 +23,7 @@ DIRECT_WAYS = {
         "gateway/pipeline/journal/columnar/worker.py",  # the child process of a real machine
     ),
     r"Random\(\)|\brandom\.[a-z]+\(|urandom|random_salt|\bsecrets\.(token|rand)|uuid4": (
+        "gateway/client/mqtt/listen.py",  # only for commands and browsing
         "gateway/uplink/postgres/compiled.py",  # identifies the process to a database, which is not simulated
     ),
     r"socket\.(socket|create_connection|getaddrinfo)\(": (

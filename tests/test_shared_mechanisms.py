@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import re
-from functools import cache
-from pathlib import Path
 
 import pytest
 
-import gateway
+from tests.source_files import sources
 
-ROOT = Path(gateway.__file__).parents[1]
 LAUNCHER = "gateway/fleet/releases/launcher.py"  # runs without the package, so it imports none of it
 
 # A pattern, and the files that may match it. The first is the shared module; the others give their reason.
@@ -44,15 +41,6 @@ MECHANISMS = {
     r"signal\.SIGTERM\b.*\n.*add_signal_handler": ("gateway/aio/process.py",),
     r"[}*]\.jsonl\"": ("gateway/disk/audit/series.py", "gateway/disk/audit/reading.py"),
 }
-
-
-@cache
-def sources() -> dict[str, str]:
-    return {
-        str(path.relative_to(ROOT)): path.read_text()
-        for package in ("gateway", "drivers", "firmware_bridge")
-        for path in (ROOT / package).rglob("*.py")
-    }
 
 
 @pytest.mark.parametrize("pattern", MECHANISMS)

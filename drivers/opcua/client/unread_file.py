@@ -10,9 +10,9 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import replace_file
-from gateway.disk.filesystem import RealFileSystem
 
 SavedMark: TypeAlias = tuple[int | None, bool | int | float | str | None]
 """The stored form of `span.Mark`. The time is null if the server gave none."""
@@ -46,7 +46,7 @@ class UnreadFile:
 
     def __init__(self, path: Path) -> None:
         self._path: Final = path
-        self._files: Final = RealFileSystem()
+        self._files: Final = current_environment().filesystem
 
     def read(self) -> Unread | None:
         """Return the state with all updates applied, or None if there is no file."""

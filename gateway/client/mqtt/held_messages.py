@@ -17,13 +17,13 @@ from zlib import crc32
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.aio.threads import Worker
 from gateway.client.mqtt.subscriber import Delivery
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import replace_file
-from gateway.disk.filesystem import RealFileSystem
 
 # Limit (MQTT): Messages of a link that wait for their discovered devices or Sparkplug tags to be added.
 # Beyond: Further messages of these devices are dropped and counted.
@@ -75,7 +75,7 @@ class HeldMessages:
     def __init__(self, path: Path, clock: Clock) -> None:
         self._path: Final = path
         self._clock: Final = clock
-        self._filesystem: Final = RealFileSystem()
+        self._filesystem: Final = current_environment().filesystem
         self._messages: Final[dict[HeldMessage, None]] = {}  # in order of arrival
         self._unsaved: list[HeldMessage] = []
         self._size = 0

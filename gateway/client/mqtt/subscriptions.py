@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import secrets
 from collections import deque
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.client.mqtt.wire.events import Subscribed, Unsubscribed
 from gateway.client.mqtt.wire.packets import Subscription
 from gateway.client.mqtt.wire.reasons import FAILURE, describe
@@ -24,7 +24,6 @@ from gateway.client.mqtt.wire.terms import VARINT_MAX
 from gateway.client.mqtt.wire.topics import covers, has_wildcard
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile
-from gateway.disk.filesystem import RealFileSystem
 
 _log = logging.getLogger("gateway.link")
 
@@ -106,7 +105,9 @@ class Subscriptions:
 
     def set_state_dir(self, state: Path) -> None:
         """Set the gateway's state directory."""
-        self._file = AtomicFile(RealFileSystem(), state / "mqtt-sessions" / f"{self._link}.json")
+        self._file = AtomicFile(
+            current_environment().filesystem, state / "mqtt-sessions" / f"{self._link}.json"
+        )
 
     async def load(self) -> None:
         """Read the earlier filters, and record the current ones before the broker learns of them."""
@@ -133,7 +134,7 @@ class Subscriptions:
 
     def start(self, now_ns: int, *, is_resumed: bool) -> None:
         """Send the requests of a new connection. Subscribing again also fetches the retained messages."""
-        self.identifier = 1 + secrets.randbelow(VARINT_MAX)
+        self.identifier = current_environment().random().randint(1, VARINT_MAX)
         for collection in (self.refused, self._at_qos_0, self._pending, self._unsent):
             collection.clear()
         if not is_resumed:

@@ -70,7 +70,7 @@ def outbox():
     box = CountingOutbox(
         cursor=Mock(),
         open_reader=Mock(),
-        committed=Mock(),
+        committed=lambda: (1, 0),
         on_commit=Mock(),
         background=Mock(),
         holes=(),
