@@ -29,8 +29,13 @@ class Backlog:
     def __init__(self, started_ns: int) -> None:
         self._started_ns: Final = started_ns
         self._held: Final[dict[ActiveRoute, _Held]] = {}
-        # More of a backlog can follow a short pause, or the response to an interrogation.
+        # A backlog can follow a short pause, or the response to an interrogation.
         self._open_until_ns: dict[ActiveRoute, int] = {}
+
+    def on_report(self, active: ActiveRoute, now_ns: int) -> None:
+        """Expect a backlog if the source was unreachable or stale until this report. Call before `hold`."""
+        if active.seen is None or active.seen[1] & (_UNREACHABLE | STALE):
+            self._open_until_ns[active] = now_ns + _HOLD_NS_MAX
 
     def hold(self, active: ActiveRoute, value: Value, quality: Quality, *, age_ns: int, now_ns: int) -> bool:
         """Keep an event and return True if it is from before the connection. `age_ns` is 0 if unknown."""
@@ -41,12 +46,9 @@ class Backlog:
         # the future is unknown, because one of the clocks is wrong.
         is_current = abs(age_ns) < _AGE_NS_MIN and age_ns <= now_ns - self._started_ns
         is_returning = seen is None or seen[1] & _UNREACHABLE
-        if is_current:
-            if not (is_returning and route.sends_backlog_first):
-                return False
-        elif seen is None or seen[1] & (_UNREACHABLE | STALE):  # stale: reading was paused
-            self._open_until_ns[active] = now_ns + _HOLD_NS_MAX
-        elif now_ns >= self._open_until_ns.get(active, now_ns):
+        if is_current and not (is_returning and route.sends_backlog_first):
+            return False
+        if not is_current and now_ns >= self._open_until_ns.get(active, now_ns):
             return False  # one of the clocks is wrong
         earlier = self._held.get(active)
         active.replaced += earlier is not None

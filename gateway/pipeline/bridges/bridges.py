@@ -245,9 +245,10 @@ class Bridges(FlowService[BridgePlan]):
         if batch.kind is Kind.EVENT:
             report = Report.EVENT if batch.cause is Cause.EVENT and not batch.is_retained else Report.STATE
         columns = batch.columns if batch.columns is not None else range(len(batch.values))
-        qualities = batch.quality_column()
+        qualities, now_ns = batch.quality_column(), self._clock.monotonic_ns()
         for row, column in enumerate(columns):
             for active in by_column.get(column, ()):
+                self._backlog.on_report(active, now_ns)
                 if report is Report.EVENT:
                     self._accept_event(active, batch, row, qualities[row])
                 else:

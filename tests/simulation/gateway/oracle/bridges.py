@@ -13,6 +13,7 @@ from tests.simulation.gateway.oracle.transit import departure_s, is_working
 CURRENT_S = 5  # an event of this age is no backlog
 QUEUE_S = 8  # for the scan, and for the commands that wait for the same device
 SCAN_S = 1.1
+BACKLOG_S = 12  # after a connection, an event that is not current by the gateway's clock is only a state
 
 
 class State(NamedTuple):
@@ -82,12 +83,19 @@ def edges_arrive(timeline: Timeline) -> Iterator[Violation]:
             is_seen = state.source == "bay" or min(state.to_s - from_s, from_s - before.from_s) > SCAN_S
             if (
                 is_seen
+                and not _looks_buffered(timeline, state)
                 and (tag != "bell" or state.value(tag))
                 and is_working(timeline, (state.source, "follower"), from_s, due_s)
                 and not timeline.faults("bridge", from_s, due_s)
                 and not any(from_s < at_s < due_s and value == state.value(tag) for at_s, value in writes)
             ):
                 yield Violation(f"edge lost for {tag}", str(state))
+
+
+def _looks_buffered(timeline: Timeline, state: State) -> bool:
+    at_s = state.from_s
+    is_misdated = state.source == "bay" and any(clock.offset_s for clock in timeline.clocks(at_s, at_s + 0.1))
+    return is_misdated and at_s < timeline.run_at(at_s).from_s + BACKLOG_S
 
 
 def set_points_follow(timeline: Timeline) -> Iterator[Violation]:

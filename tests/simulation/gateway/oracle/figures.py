@@ -73,18 +73,30 @@ def _is_saved(timeline: Timeline, from_s: float, to_s: float) -> bool:
 
 
 def _is_same_span(timeline: Timeline, from_s: float, to_s: float) -> bool:
-    """Return whether each step into another day was undone by the next one, in the same run."""
+    """Return whether each date of another day was only an unset clock, or was undone in the same run."""
     for clock, following in pairwise(timeline.trace.clock):
-        is_unset = clock.offset_s < 0 and not clock.is_synchronised
-        if abs(clock.offset_s) < SAME_DAY_S or is_unset or clock.at_s > to_s:
+        if abs(clock.offset_s) < SAME_DAY_S or clock.at_s > to_s:
             continue
         run = timeline.run_at(following.at_s)
         if run.exited_s > following.at_s and following.at_s + UPDATE_S < from_s:
             continue
         is_undone = abs(following.offset_s) < SAME_DAY_S and run.from_s <= clock.at_s
+        is_unset = clock.offset_s < 0 and not clock.is_synchronised
+        if is_unset and (is_undone or _is_day_saved(timeline, clock.at_s)):
+            continue
         if not (is_undone and from_s <= clock.at_s and following.at_s + UPDATE_S < min(to_s, run.to_s)):
             return False
     return True
+
+
+def _is_day_saved(timeline: Timeline, at_s: float) -> bool:
+    """Return whether a boot without a clock finds today's span. Otherwise it begins one in 1970."""
+    is_saved = False
+    for run in timeline.trace.runs:
+        if run.exited_s <= at_s:
+            is_today = all(abs(c.offset_s) < SAME_DAY_S for c in timeline.clocks(run.from_s, run.to_s - 1e-6))
+            is_saved = is_today and (is_saved or _is_saved(timeline, run.from_s, math.inf))
+    return is_saved
 
 
 def figures_recover(timeline: Timeline) -> Iterator[Violation]:
