@@ -10,14 +10,16 @@ import re
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 
 from gateway.api.users.store import UserStore
 from gateway.features.demo.ports import free_port
+from gateway.fleet.cli.status import request_server
 from gateway.fleet.locations import Locations
-from tests.client.simulate.simulator import gateway as run_command
+from gateway.fleet.server.views import FleetView
 from tests.console.conftest import chromium  # noqa: F401 - a fixture
 from tests.console.console_process import PASSWORD, USERS, Console
 from tests.fleet.installer.sites import MAP
@@ -44,7 +46,7 @@ class Rig:
         done = subprocess.run(
             [*FLEET, *args, *state], capture_output=True, text=True, check=False, **self.options
         )
-        assert not done.returncode, done.stderr
+        assert not done.returncode or args[0] == "status", done.stderr
         return done.stdout
 
     def start(self, *args, at):
@@ -114,15 +116,14 @@ def test_good_map_reaches_all_gateways_and_bad_map_only_the_first(tmp_path, make
         page.click("a:text('Fleet')")
 
         def rollout(number, state):
-            def find_rollout():
-                status = run_command("fleet", "status", "--json", f"--state={server_gateway.state}")
-                rollouts = json.loads(status.stdout)["rollouts"]
-                return next(
-                    (entry for entry in rollouts if (entry["number"], entry["state"]) == (number, state)),
-                    None,
-                )
+            def has_state():
+                with ThreadPoolExecutor(1) as pool:  # the browser's event loop runs in this thread
+                    view = pool.submit(request_server, server_gateway.state, "status", FleetView).result()
+                return (number, state) in [(entry.number, entry.state) for entry in view.rollouts]
 
-            return until(find_rollout, f"roll-out {number} is {state}", within_s=120)
+            until(has_state, f"roll-out {number} is {state}", within_s=120)
+            rollouts = json.loads(rig.run("status", "--json", at=server_gateway))["rollouts"]
+            return next(entry for entry in rollouts if entry["number"] == number)
 
         gateways, configs = [], []
         for name in ("pump-1", "pump-2"):
