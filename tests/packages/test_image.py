@@ -8,10 +8,12 @@ import shutil
 import signal
 import stat
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
+from gateway.cli.container.liveness import WATCHDOG_S
 from tests.examples.compose_file import EXAMPLE, SERVICES
 from tests.packages.building import ROOT
 from tests.packages.container_image import USER, Image, build_image
@@ -121,10 +123,9 @@ class TestImage:
             with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
                 Path(f"/proc/{container.pid}/root/data/filler").write_bytes(bytes(64 << 20))
             until(lambda: "503" in container.execute("python3", "-c", HEALTHZ).stderr, lambda: container.log)
-            # a new status line comes only with a new keep-alive
-            os.kill(container.child("simulate"), signal.SIGKILL)
-            until(lambda: "links 0 of 1 up" in health().stdout, lambda: container.log)
-            assert health().returncode == 0
+            overdue_s = time.monotonic() + WATCHDOG_S * 0.75  # without keep-alives, it fails after half
+            until(lambda: time.monotonic() > overdue_s, "a keep-alive is due", within_s=WATCHDOG_S)
+            until(lambda: health().returncode == 0, lambda: container.log)
 
     @pytest.mark.parametrize("owner", [0, 1000])
     def test_a_folder_of_another_user_is_explained(self, image, volume, owner):
