@@ -125,7 +125,7 @@ def test_dnp3_objects_with_fewer_columns_than_fields_are_described() -> None:
 
 
 def test_deeply_nested_json_from_a_fleet_server_is_rejected() -> None:
-    nested = b"[" * 4000 + b"]" * 4000
+    nested = b"[" * 400_000 + b"]" * 400_000  # Python 3.14 decodes as deeply as its stack allows
     with pytest.raises(SourceUnavailableError):
         fleet.orders(b'{"unknown":%s}' % nested)
     with pytest.raises(UpdateRejectedError):
