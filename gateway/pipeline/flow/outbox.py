@@ -307,6 +307,8 @@ class Outbox:
         """Mark `entry` as delivered but possibly needing a resend: neither in flight nor acknowledged."""
         self.in_flight -= 1
         entry.is_held = True
+        if self._is_journal_working:  # the uplink may now replace `entry.batch` to free its memory
+            self._unwritten.add(entry.position, entry.stream, entry.batch)
 
     def acknowledge(self, entry: Entry) -> None:
         """Count the outcome of `entry` and advance the cursor. Uplinks call the entry's methods instead."""
@@ -316,6 +318,8 @@ class Outbox:
         entry.counts = None
         del self._taken[entry.position]
         self.in_flight -= not entry.is_held
+        if entry.is_held:
+            self._unwritten.discard(entry.position)
         if self._unread.evicted:
             self._unread.evicted.pop(entry.position, None)
         if entry.drop_reason is not None:
@@ -333,7 +337,7 @@ class Outbox:
             return
         self._take_back(entry)
         self._leave_first_hole()
-        if self._is_journal_working:
+        if self._is_journal_working and not entry.is_held:
             self._unwritten.add(entry.position, entry.stream, entry.batch)
         self._put_back(entry.after, entry.position)
         self._notify_filled()
@@ -572,7 +576,7 @@ class Outbox:
         self._holes.popleft()
         self._chunk.clear()
         if not self._holes:
-            self._unwritten.clear()
+            self._unwritten.retain(self._taken)
             self._unread.finish(self._missing_reason)
             if not self._taken:
                 self._unread.forget_thinning()

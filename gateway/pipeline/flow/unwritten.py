@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Final, NamedTuple
 
 from gateway.core.batch import Batch
@@ -43,6 +43,10 @@ class UnwrittenRecords:
         """Return the records in (after, upto], in order."""
         return [self._records[at] for at in sorted(self._records) if after < at <= upto]
 
-    def clear(self) -> None:
-        """Release all records, because the backlog has been sent."""
-        self._records = {}
+    def discard(self, position: Position) -> None:
+        """Release a record that has an outcome."""
+        self._records.pop(position, None)
+
+    def retain(self, positions: Container[Position]) -> None:
+        """Release all other records, because the backlog has been sent."""
+        self._records = {at: record for at, record in self._records.items() if at in positions}

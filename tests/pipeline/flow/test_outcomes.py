@@ -8,7 +8,8 @@ from gateway.core.accounting import DropReason, ReceiverKind
 from gateway.pipeline.flow.outbox import Replay
 from gateway.pipeline.journal.losses import LossCause
 from gateway.uplink.sparkplug.deferred import DeferredBatches
-from tests.pipeline.flow.outbox_rig import Setup
+from gateway.uplink.sparkplug.unconfirmed import UnconfirmedDeliveries
+from tests.pipeline.flow.outbox_rig import Setup, SpillSetup
 
 
 @pytest.fixture
@@ -74,3 +75,25 @@ def test_a_deferred_record_is_set_aside_once_even_if_its_uplink_restarts(setup):
     after.release(entry.batch.layout.device)
     after.take(lambda _device: False).delivered()
     assert terms(setup) == (1, 4, 0, {})
+
+
+def take_without_commit(setup):
+    for _ in range(10):
+        setup.thread.step()
+        yield from iter(setup.outbox.take, None)
+
+
+@pytest.mark.parametrize("rig", [Setup, SpillSetup])
+def test_a_held_record_is_resent_with_its_values_before_it_is_on_disk(rig):
+    setup, unconfirmed = rig(Replay()), UnconfirmedDeliveries(hold_ns=1)
+    setup.outbox.online()
+    for _ in range(3):  # one live record, then two backlogs
+        setup.offer()
+        setup.outbox.online()
+        for entry in take_without_commit(setup):
+            unconfirmed.add(entry, 0)
+        setup.outbox.offline()
+    for entry in unconfirmed.set_host(1):
+        setup.outbox.requeue(entry)
+    setup.outbox.online()
+    assert [entry.batch.values[:1] for entry in take_without_commit(setup)] == [(1,), (2,), (3,)]
