@@ -6,7 +6,7 @@ own. The values of all other streams are copies, which the history ignores.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -115,9 +115,8 @@ def recorded_columns(site: Site, history: HistorySection, layouts: Iterable[Layo
         for subscription in subscriptions_of(site)
         if subscription.rule is not None and covers_history(subscription, history)
     }
-    for subscription in selections.values():
-        for layout, columns in subscription.select(indexed):
-            of_rules.setdefault(layout, []).append(_still_selected(site, subscription, layout, columns))
+    for _, layout, columns in _selected(site, selections.values(), indexed):
+        of_rules.setdefault(layout, []).append(as_tuple(columns))
     published: dict[Layout, tuple[int, ...]] = {}
     history_only: dict[Layout, tuple[int, ...]] = {}
     for layout in indexed:
@@ -133,17 +132,20 @@ def recorded_columns(site: Site, history: HistorySection, layouts: Iterable[Layo
     return RecordedColumns(published, history_only)
 
 
-def _still_selected(
-    site: Site, subscription: Subscription, layout: Layout, columns: Sequence[int]
-) -> tuple[int, ...]:
-    """Return those of `columns` that a rule also selects by their current attributes.
+def _selected(
+    site: Site, subscriptions: Collection[Subscription], indexed: IndexedLayouts
+) -> Iterator[tuple[Subscription, Layout, Sequence[int]]]:
+    """Yield the columns that each subscription selects by the attributes in `site`.
 
-    A link that keeps running across a reload keeps its layouts, which have the previous attributes.
+    The layouts of a running link have their previous attributes until the reload is applied.
     """
-    has_where = subscription.match is not None and subscription.match.conditions
-    if not has_where or (current := with_current_labels(layout, site)) is layout:
-        return as_tuple(columns)
-    return tuple(sorted(set(columns).intersection(subscription.columns(current))))
+    originals: dict[Layout, Layout] = {}
+    if any(item.match is not None and item.match.conditions for item in subscriptions):
+        originals = {with_current_labels(layout, site): layout for layout in indexed}
+        indexed = IndexedLayouts(originals)
+    for subscription in subscriptions:
+        for layout, columns in subscription.select(indexed):
+            yield subscription, originals.get(layout, layout), columns
 
 
 def journaled_columns(site: Site, layouts: Iterable[Layout]) -> dict[Layout, tuple[int, ...]]:
@@ -173,8 +175,7 @@ def history_copies(site: Site, layouts: Iterable[Layout]) -> Copies:
     shared = {columns: frozenset(columns) for columns in set(matched.values())}
     return {
         (subscription.name, layout): shared[matched[layout]]
-        for subscription in others
-        for layout, _ in subscription.select(indexed)
+        for subscription, layout, _ in _selected(site, others, indexed)
         if layout in matched
     }
 

@@ -136,6 +136,21 @@ def test_a_backlog_is_counted_once_across_reloads_and_restarts(play, buffer):
     play(story)
 
 
+def test_a_reload_moves_a_tag_of_a_running_link_into_and_out_of_a_rule(play):
+    async def story(site):
+        await site.begin(MOVED)
+        await site.connect()
+        for text, published in (SITE, 3), (MOVED, 0):
+            await site.change(text)
+            await asyncio.sleep(2)
+            before = await site.account()
+            await site.write(3)
+            assert (await site.account())["delivered"] == before["delivered"] + published
+        assert not await site.losses()
+
+    play(story)
+
+
 def test_a_loss_is_logged_once_and_warns_until_it_is_acknowledged(play):
     async def story(site):
         await site.lose_backlog()

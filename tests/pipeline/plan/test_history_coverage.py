@@ -8,7 +8,7 @@ import pytest
 
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import Compiled, compile_site
-from gateway.pipeline.plan.history_rule import history_streams, recorded_each_scan
+from gateway.pipeline.plan.history_rule import history_copies, history_streams, recorded_each_scan
 from gateway.pipeline.plan.kinds import kinds
 
 SITE = """
@@ -76,8 +76,22 @@ def test_windows_count_from_the_journal_only_if_it_has_every_reading(
 
 
 def test_history_records_a_tag_that_a_reload_moves_out_of_a_rule(tmp_path: Path) -> None:
-    [running] = compile_rule(tmp_path, "", "where: {group: [process, safety]}").layouts
+    [running] = compile_rule(tmp_path, "", 'where: {group: "*s*"}').layouts
     path = tmp_path / "gateway.yaml"
-    path.write_text(path.read_text().replace("{group: process}", "{group: spare}"))
+    path.write_text(path.read_text().replace("{group: process}", "{group: idle}"))
     [stream] = history_streams(load(tmp_path, kinds()), [running])
     assert [running.points[column].tag for column in stream.columns[running]] == ["force"]
+
+
+@pytest.mark.parametrize("is_thinned", [False, True])
+def test_history_has_one_source_for_a_device_that_a_reload_moves_into_a_rule(
+    tmp_path: Path, is_thinned: bool
+) -> None:
+    rule = "where: {group: [process, safety]}" + ", buffer: {full: thin}" * is_thinned
+    site = compile_rule(tmp_path, "", rule).site
+    path = tmp_path / "gateway.yaml"
+    text = path.read_text().replace("[process, safety]", "spare")
+    path.write_text(text.replace("group: process", "group: spare").replace("group: safety", "group: spare"))
+    running = compile_site(load(tmp_path, kinds())).layouts
+    assert bool(history_streams(site, running)) == is_thinned
+    assert list(history_copies(site, running).values()) == [{0, 1}] * is_thinned
