@@ -17,6 +17,7 @@ GAIN_SHARE_MIN: Final = 0.5  # a segment is trimmed if that frees this share of 
 MERGED_SHARE: Final = 1 / 64  # a trimmed segment is merged if it is this small beside the next ones
 CARRIED_SHARE_MAX: Final = 0.25  # segments are compacted if at most this share must also be copied as rows
 THINNED_CARRIED_SHARE_MAX: Final = 1 / 16  # of a limit with `full: thin`; copied rows cannot be thinned
+_PAIRS_PER_UPDATE: Final = 2000  # pairs of a segment and a cursor that are measured again at a time
 
 
 class HeldSegment(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,6 +61,26 @@ def measure(segment: Segment, cursors: Collection[Cursor]) -> HeldSegment:
         is_columnar=is_columnar,
         may_be_thinned=may_be_thinned,
     )
+
+
+class Measurements:
+    """Measures held segments in turns, so that a long outage of many rules does not stall the event loop.
+
+    An outdated measurement only delays a job: the waiting records of a sealed segment can only decrease.
+    """
+
+    def __init__(self) -> None:
+        self._by_name: dict[str, HeldSegment] = {}  # the oldest measurement first
+
+    def update(self, segments: Sequence[Segment], cursors: Collection[Cursor]) -> list[HeldSegment]:
+        """Measure the new segments and some of the others, and return the results for all."""
+        names = {segment.name for segment in segments}
+        known = [(name, item) for name, item in self._by_name.items() if name in names]
+        self._by_name = dict(known[1 + _PAIRS_PER_UPDATE // max(1, len(cursors)) :])
+        for segment in segments:
+            if segment.name not in self._by_name:
+                self._by_name[segment.name] = measure(segment, cursors)
+        return [self._by_name[segment.name] for segment in segments]
 
 
 def compactable(held: Sequence[HeldSegment]) -> tuple[Segment, ...]:

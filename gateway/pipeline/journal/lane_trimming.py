@@ -18,8 +18,8 @@ from gateway.pipeline.journal.held_segments import (
     GAIN_SHARE_MIN,
     MERGED_SHARE,
     HeldSegment,
+    Measurements,
     compactable,
-    measure,
 )
 from gateway.pipeline.journal.jobs import Jobs
 from gateway.pipeline.journal.lane_thinning import ThinnedLane
@@ -71,6 +71,7 @@ class LaneTrimming:
         self._clock = clock
         self._jobs = jobs
         self._report = report
+        self._measurements = Measurements()
         self._held: list[HeldSegment] = []
         self._history: list[HeldSegment] = []  # worth trimming, once retention releases them
         self._unneeded: list[HeldSegment] = []  # worth trimming now
@@ -126,14 +127,15 @@ class LaneTrimming:
             return
         self._surveyed, self._survey_ns = delivered, now_ns + SURVEY_NS
         cursors = [cursor for cursor in lane.cursors.values() if cursor.waiting]
-        self._held = []
+        held: list[Segment] = []
         later = lane.log.segments()[len(delivered.segments) :] if self.is_enabled else ()
         for segment, following in pairwise(later):
             # The cursors are not copied, so the next segment must have them on disk.
             if not is_fully_committed(segment) or not following.committed:
                 self._survey_ns = now_ns
                 break
-            self._held.append(measure(segment, cursors))
+            held.append(segment)
+        self._held = self._measurements.update(held, cursors)
         self._classify(has_failed=now_ns < self._retry_ns)
         start = max((number for number, item in enumerate(self._held, 1) if item.is_trimmed), default=0)
         segments = () if start else delivered.segments[delivered.before_history :]

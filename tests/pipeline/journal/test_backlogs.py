@@ -11,6 +11,7 @@ import pytest
 from gateway.disk.block import Compression
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.cursor import OverflowPolicy
+from gateway.pipeline.journal.held_segments import Measurements
 from gateway.pipeline.journal.losses import LossCause
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.pipeline.journal.backlog_rig import SETTINGS, Run
@@ -148,3 +149,14 @@ def test_a_fault_at_any_point_of_a_rewrite_loses_no_waiting_record(history, faul
         if is_finished:
             break
     assert len(rewritten(run.disk)) >= (2 if history else 1)
+
+
+def test_the_segments_of_many_backlogs_are_measured_in_turns() -> None:
+    run, measurements = Run(), Measurements()
+    cursor = run.cursor()
+    run.put(400)
+    segments, cursors = run.journal.segments(N)[:4], [cursor] * 1500
+    assert all(item.owed_bytes for item in measurements.update(segments, cursors))
+    cursor.drop(run.journal.end(N), LossCause.EXPIRED)
+    for outdated in (2, 0):
+        assert sum(item.owed_bytes > 0 for item in measurements.update(segments, cursors)) == outdated
