@@ -257,7 +257,8 @@ class Bridges(FlowService[BridgePlan]):
     def _accept_event(self, active: ActiveRoute, batch: Batch, row: int, quality: Quality) -> None:
         """Accept an event. One from the past, or one that was sent before, only tells the state."""
         value, time_ns = batch.values[row], item_at(batch.source_time_ns, row)
-        is_copy = time_ns is not None and time_ns == active.event_ns and not active.route.kind.is_repeatable
+        is_set_point = active.route.kind is TargetKind.SET_POINT
+        is_copy = time_ns is not None and time_ns == active.event_ns and not is_set_point
         active.event_ns = time_ns or active.event_ns
         age_ns = 0 if time_ns is None else batch.received_ns - time_ns
         if not self._backlog.hold(active, value, quality, age_ns=age_ns, now_ns=self._clock.monotonic_ns()):
