@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect
 from collections.abc import Iterator
 
 from tests.simulation.gateway.oracle.timeline import RECOVERY_S, Timeline, Violation
@@ -48,6 +49,10 @@ def reconnects_back_off(timeline: Timeline) -> Iterator[Violation]:
     """The gateway backs off, except while it searches for the messages that a receiver rejects."""
     for name in timeline.trace.site:
         times = [note.at_s for note in timeline.trace.noted("connection", name)]
+        # A Modbus device that closes after each response needs a connection for each request of a command.
+        for note in timeline.trace.noted("closed after response", name):
+            if index := bisect(times, note.at_s):
+                del times[index - 1]
         for from_s, to_s in zip(times, times[CONNECTIONS_MAX:], strict=False):
             is_searching = any(fault.mode == "reject" for fault in timeline.faults(name, from_s, to_s))
             if to_s - from_s < CONNECTIONS_S and not is_searching:

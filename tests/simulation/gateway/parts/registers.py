@@ -56,6 +56,7 @@ class RegisterDevice(Remote):
                 await asyncio.sleep(self.options["delay"])
             writer.write(frame(transaction, response))
             if self.mode == "hangup":
+                self.world.note(self.name, "closed after response")
                 return
 
     def on_read(self) -> None:
