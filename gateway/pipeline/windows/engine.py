@@ -215,6 +215,9 @@ class TimeWindows:
                 from_history=recorded,
                 is_sure=self._is_synchronised,
             )
+            if stopped_ns > wall_ns and isinstance(group, SpanGroup):
+                for column in range(len(plan.tags)):  # the clock was set back, so a backfill finds no gap
+                    group.mark_partial(column)
             group.pack()
             if last_batch is not None:
                 last_batch.time_quality = SPAN_START

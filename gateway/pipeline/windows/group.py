@@ -498,8 +498,6 @@ class SpanGroup:
                     self._covered_ns = saved.until_ns
                     if not survives_step(running.function, self.plan.every, saved.until_ns - wall_ns):
                         running.before = None
-        for running in self.running if stopped_ns > wall_ns else ():
-            running.is_partial = True  # the clock was set back, so a backfill would find no gap
         first = next(iter(saved_tags.values()), None)
         if first is not None and first.start_ns != self.start_ns:
             self._leave(first.start_ns, first.until_ns, {at: tag.state for at, tag in saved_tags.items()})
