@@ -35,18 +35,17 @@ def test_hanging_call_blocks_neither_the_caller_nor_shutdown() -> None:
         release.wait()
         done.set()
 
-    async def main() -> DetachedWorker:
-        thread = DetachedWorker("files")
+    async def main() -> None:
+        thread = DetachedWorker("hanging")
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.01):
                 await thread.run(hang)
         assert thread.waiting == 1
         thread.close()
-        return thread
 
-    thread = asyncio.run(main())  # the loop is closed before the call returns
+    asyncio.run(main())  # the loop is closed before the call returns
     assert not done.is_set()
+    [thread] = [thread for thread in threading.enumerate() if thread.name == "hanging"]
     release.set()
-    assert thread._thread is not None
-    thread._thread.join()
+    thread.join()
     assert done.is_set()
