@@ -101,6 +101,7 @@ class Versions(Appliance):
         self.machine.run("systemctl", "restart", "edge-gateway")
         self.wait_for_values()
         self.machine.run("gateway", "inhibit", "pump/run", "--why", "valve 7 is open")
+        self.wait_until_healthy("gateway")
         self.executes_commands()
         return f"version {self.status()['version']}, with history, a command and an inhibited control"
 
@@ -152,7 +153,7 @@ class Versions(Appliance):
 
     def upgrades_again(self) -> str:
         returned = self.status()["time"]
-        fact = self.install_version("/srv/new.deb")
+        fact = self.install_version("/srv/new.deb", warning="restore the rule (broker alarms:more/alarm)")
         self.configure(NEW_CONFIG)
         self.machine.run("systemctl", "restart", "edge-gateway")
         assert self.machine.show("ActiveState", "edge-gateway-console") == "active"
@@ -177,9 +178,9 @@ class Versions(Appliance):
         assert leftovers(self.machine) == "", leftovers(self.machine)
         return "nothing is left of either version"
 
-    def install_version(self, package: str) -> str:
+    def install_version(self, package: str, *, warning: str = "") -> str:
         """Install a package over the running version, as the manual describes, and compare the state before
-        and after.
+        and after. `warning` is a health warning that the installed version must report.
         """
         run = self.machine.run
         run("systemctl", "stop", "mosquitto")
@@ -201,6 +202,13 @@ class Versions(Appliance):
         assert "valve 7 is open" in run("gateway", "release"), "the control is no longer inhibited"
         run("systemctl", "start", "mosquitto")
         until(lambda: self.backlog() == 0, "the backlog is delivered", within_s=WAIT_S)
+        if warning:
+            self.wait_until_up("gateway")
+            until(
+                lambda: warning in run("gateway", "service", "status", check=False), warning, within_s=WAIT_S
+            )
+        else:
+            self.wait_until_healthy("gateway")
         self.executes_commands()
         now = self.audit()
         assert all(now[name].startswith(lines) for name, lines in audit.items()), "the audit has changed"
@@ -210,7 +218,6 @@ class Versions(Appliance):
         """Check that a new command is executed, and that earlier ones get a response without being sent
         again.
         """
-        self.wait_until_healthy("gateway")
         self.commands.append(f"command-{len(self.commands)}")
         for name in self.commands:
             seen = len(self.messages_on("more/done/pump/sp"))
