@@ -10,7 +10,7 @@ from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession
 from gateway.features.demo.ports import free_port
-from tests.system.waiting import LOOPBACK, Background
+from tests.system.waiting import LOOPBACK, Background, close_server
 
 VALUES: Final = 6  # number of derived registers in addition to the counter
 
@@ -75,9 +75,8 @@ class Plant:
 
         async def close() -> None:
             if self._server is not None:
-                self._server.close()
-                self._server = None
-                await asyncio.sleep(0)
+                server, self._server = self._server, None
+                await close_server(server)
             for connection in tuple(self.connections):
                 connection.abort()
 

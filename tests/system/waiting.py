@@ -77,3 +77,12 @@ class Background:
         self.loop.call_soon_threadsafe(self.loop.stop)
         self._thread.join(scaled_timeout(READY_S))
         self.loop.close()
+
+
+async def close_server(server: asyncio.Server) -> None:
+    """Close a server after the connections that it is accepting are made. asyncio would leak them."""
+    for listening in server.sockets:
+        asyncio.get_running_loop().remove_reader(listening.fileno())
+    for _ in range(2):  # one iteration creates the transport, and the next calls `connection_made`
+        await asyncio.sleep(0)
+    server.close()

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from gateway.features.demo.ports import free_port
-from tests.system.waiting import LOOPBACK, Background
+from tests.system.waiting import LOOPBACK, Background, close_server
 
 
 class Wire:
@@ -69,9 +69,8 @@ class Wire:
 
         async def close() -> None:
             if self._server is not None:
-                self._server.close()
-                self._server = None
-                await asyncio.sleep(0)
+                server, self._server = self._server, None
+                await close_server(server)
             self._cut()
 
         self._background.call(close())
