@@ -16,6 +16,7 @@ from concurrent.futures import Future
 from typing import Any, Final
 
 _SEND_BYTES: Final = 65_536
+_READ_AHEAD_BYTES: Final = 8192  # counts towards the cap; the default of Python 3.14 is 128 KiB
 
 
 class ResponseTooLargeError(OSError):
@@ -99,7 +100,7 @@ class Exchange:
 
     def reader(self, sock: socket.socket) -> io.BufferedReader:
         """Return a replacement for `sock.makefile("rb")` that enforces the deadline and the cap."""
-        return io.BufferedReader(_Reader(sock, self))
+        return io.BufferedReader(_Reader(sock, self), _READ_AHEAD_BYTES)
 
     def receive(self, sock: socket.socket, stream: io.RawIOBase, buffer: Any) -> int:
         """Read once from `stream`, the unbuffered file of `sock`."""

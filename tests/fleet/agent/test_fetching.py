@@ -137,7 +137,7 @@ def test_altered_oversized_or_missing_piece_never_enters_the_inbox(
         (lambda request, data: respond(request, 200, data[:-1]), UpdateRejectedError, "is altered"),
         (endless(b"HTTP/1.1 200 OK\r\n\r\n", bytes(99_000)), UpdateRejectedError, "found more than"),
         (
-            endless(b"", b"HTTP/1.1 100 Continue\r\n\r\n" * 1000),
+            endless(b"", b"HTTP/1.1 100 Continue\r\nPadding: " + b"x" * 60_000 + b"\r\n\r\n"),
             SourceUnavailableError,
             "the response is too large",
         ),
@@ -200,7 +200,8 @@ def test_tls_session_is_resumed_on_reconnect(tmp_path: Path) -> None:
     def hang_up(request: BaseHTTPRequestHandler, _: bytes) -> bool:
         resumed.append(request.connection.session_reused)
         request.close_connection = True
-        return respond(request, 200, b"yes")
+        # Announced, because OpenSSL discards a session whose connection ends unexpectedly.
+        return respond(request, 200, b"yes", "Connection: close")
 
     with WebServer(tmp_path, authority.issue("web")) as server:
         server.fault, context = hang_up, ssl.create_default_context(cafile=authority.file)
