@@ -14,7 +14,8 @@ from gateway.config.scalars import closest_match
 
 def help_pages(command: click.Command, path: str) -> Iterator[tuple[str, str]]:
     """Yield the path and help of a command and of all commands below it, including those of drivers."""
-    context = click.Context(command, info_name=path)
+    # click caches the help option, so other names here would change the command for later tests
+    context = click.Context(command, info_name=path, **cli.context_settings)
     yield path, command.get_help(context)
     if isinstance(command, click.Group):
         children = {name: command.get_command(context, name) for name in command.list_commands(context)}

@@ -20,6 +20,7 @@ from gateway.pipeline.flow.service import FlowService
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import runtime
 from gateway.runtime.attached_service import AttachedService, ServiceKind
+from tests import virtual_time
 from tests.aio.memory import until
 
 SITE = """
@@ -336,6 +337,6 @@ def test_a_call_that_ignores_cancellation_still_times_out(
         await attached.stop()
         assert not is_cancelling()
 
-    asyncio.run(main())
+    virtual_time.run(main())
     assert events == ["cancelled", "ended"]
     assert [vars(record)["reason"] for record in caplog.records] == ["timed out after 0.02 s"]
