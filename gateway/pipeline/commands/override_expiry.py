@@ -19,6 +19,7 @@ _STEP_NS: Final = 2 * NS_PER_S  # stored times are corrected if they are wrong b
 class _End(NamedTuple):
     monotonic_ns: int
     follows_wall_clock: bool = False  # `monotonic_ns` is only the latest possible end
+    is_settled: bool = False  # a synchronised clock has fixed the end, so later steps do not move it
 
 
 class OverrideExpiry:
@@ -51,10 +52,14 @@ class OverrideExpiry:
         if override.until_ns is None:
             return False
         clock, end = self._clock, self._ends[override]
-        is_believed = end.follows_wall_clock and (clock.is_synchronised() or not override.blocks_commands)
-        return end.monotonic_ns <= clock.monotonic_ns() or (
-            is_believed and override.until_ns <= clock.wall_ns()
-        )
+        if end.follows_wall_clock and not end.is_settled:
+            left_ns = override.until_ns - clock.wall_ns()
+            if not override.blocks_commands and left_ns <= 0:
+                return True
+            if override.blocks_commands and clock.is_synchronised():
+                end_ns = min(end.monotonic_ns, clock.monotonic_ns() + left_ns)
+                end = self._ends[override] = end._replace(monotonic_ns=end_ns, is_settled=True)
+        return end.monotonic_ns <= clock.monotonic_ns()
 
     def correction_ns(self, override: Intervention) -> int | None:
         """Return the error in the stored times of an override, or None if they need no update."""

@@ -291,6 +291,22 @@ def test_override_ends_on_time_after_a_boot_with_a_wrong_clock(
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("action", ["inhibit", "block"])
+def test_clock_step_after_a_restart_does_not_allow_commands_early(tmp_path: Path, action: str) -> None:
+    async def main() -> None:
+        setup = Setup(tmp_path, offset_s=10_000)
+        await execute_request(setup, override_request(action, "d/mode", for_ns=20 * S))
+        setup.audit.close()
+        setup = Setup(tmp_path, offset_s=10_005)
+        assert await setup.is_active_after(1)
+        setup.set_clock(20_000)
+        assert await setup.is_active_after(13)
+        assert not await setup.is_active_after(1)
+        setup.audit.close()
+
+    asyncio.run(main())
+
+
 @pytest.mark.parametrize(("synchronises", "left_s"), [(True, 15), (False, 20)])
 def test_inhibit_that_was_set_with_a_wrong_clock_survives_a_restart(
     tmp_path: Path, left_s: int, *, synchronises: bool
