@@ -74,6 +74,7 @@ class JournalWriter:
         self._uncommitted: Final[dict[Device, CommitAcknowledger[list[int]]]] = {
             remote: CommitAcknowledger(partial(self._confirm, remote.session)) for remote in remotes
         }
+        self._unwritten: Final[dict[Device, int]] = {}  # number of a buffered or dropped unsolicited response
         self._paused_ns: int | None = None  # when polling was paused
 
     @property
@@ -89,7 +90,11 @@ class JournalWriter:
         """Write or buffer one outstation's values and quality marks, in order."""
         if not self._held.must_wait():
             self._put(remote, received, now_ns)
-        elif not self._held.add([_BufferedResponse(remote, item) for item in received], now_ns):
+            return
+        for item in received:
+            if isinstance(item, Received) and item.unsolicited and item.number:
+                self._unwritten[remote] = item.number
+        if not self._held.add([_BufferedResponse(remote, item) for item in received], now_ns):
             self._pause(now_ns)  # all values are polled again on resume
 
     def discard_unconfirmed(self, remote: Device, event: AcknowledgementDue, now_ns: int) -> None:
@@ -104,6 +109,8 @@ class JournalWriter:
                 or held.received.number != event.number
             )
         )
+        if self._unwritten.get(remote) == event.number:
+            remote.session.discard_unsolicited()  # no commit will acknowledge it
         self._held.log_journal_lagging(event.waited_ns)
         self._pause(now_ns)
 
@@ -164,6 +171,8 @@ class JournalWriter:
             for batch in intake.gathered.batches(received_ns=received_ns, monotonic_ns=now_ns)
         ]
         numbers = [item.number for item in received if isinstance(item, Received) and item.number]
+        if self._unwritten.get(remote) in numbers:
+            del self._unwritten[remote]
         if numbers:
             unsafe = self._uncommitted[remote]
             unsafe.enter(numbers, receipts if self._waits_for_disk else [])

@@ -223,6 +223,14 @@ class MasterSession:
                     self._in_flight.limit_ns += now_ns - pending.since_ns
                 return
 
+    def discard_unsolicited(self) -> None:
+        """Forget the unacknowledged unsolicited response, because the owner has discarded its data.
+
+        No CONFIRM is sent. The next unsolicited response counts as new, even if it is a retransmission.
+        """
+        self._pending.pop(True, None)
+        self._unsolicited = b""
+
     def mark_handled(self, handled: Indications) -> None:
         """Mark indications as handled, so that they are reported again if the outstation still sets them."""
         self.indications &= ~handled
