@@ -19,6 +19,8 @@ REPORTED = {
     "rest": ("uplink/rest", 45),
     "disk": ("journal/values", 10),
 }
+UNSOLICITED_S = 120
+CLEARED_S = 180  # after the repair
 
 
 def faults_are_named(timeline: Timeline) -> Iterator[Violation]:
@@ -28,6 +30,8 @@ def faults_are_named(timeline: Timeline) -> Iterator[Violation]:
         if fault.part not in REPORTED or fault.mode not in {"refuse", "silent", "busy", "full"}:
             continue
         component, within_s = REPORTED[fault.part]
+        if fault.mode == "silent" and "unsolicited" in trace.site[fault.part]:
+            within_s = UNSOLICITED_S
         for sample in trace.samples:
             from_s = sample.at_s - within_s
             if (
@@ -66,6 +70,11 @@ def working_parts_are_healthy(timeline: Timeline) -> Iterator[Violation]:
             clocks = timeline.clocks(sample.at_s - RECOVERY_S, sample.at_s)
             if reason.startswith("the clock of") and any(abs(c.offset_s) > CLOCK_ERROR_S for c in clocks):
                 continue  # the gateway cannot know which of the two clocks is wrong
+            if "the broker closes each connection" in reason and any(
+                fault.mode == "hangup"
+                for fault in timeline.faults(name, sample.at_s - CLEARED_S, sample.at_s)
+            ):
+                continue  # after the backoff, a connection must last a minute to disprove this
             if is_peer and state in FAILED and timeline.is_calm(name, sample.at_s, sample.at_s):
                 yield Violation(f"health blames {component}", f"at {sample.at_s:.1f} s: {reason}")
 

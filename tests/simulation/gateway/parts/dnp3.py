@@ -34,6 +34,8 @@ class Rtu(Device):
         self.add_device(config, link, {"remote": 10}, [{"at": "ai:0"}, {"at": "ai:1"}])
 
     async def start(self) -> None:
+        if "unsolicited" in self.options:
+            self.stale_s = 75  # without event polls, only the keep-alive detects silence
         self.station = Outstation()
         self.station.plant.points = Plant(g30=2).points
         self.station.plant.read = self._read
