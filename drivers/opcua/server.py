@@ -221,6 +221,7 @@ class OpcUaServer:
             is_up=self.is_up,
             address=self.address,
             last_error=self._certificate_error or self.listener.last_error,
+            starting_reason="" if hasattr(self, "sessions") else "loading or creating its certificate",
             requests=self.requests,
             refusals=dict(sorted(self._rejections.items())),
             listener=with_tables(self.listener.load(), tuple(self._tables())),

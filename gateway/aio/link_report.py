@@ -111,12 +111,19 @@ def server_report(
     refusals: Mapping[str, int],
     counters: Mapping[str, int] = _NONE,
     listener: ListenerLoad | None = None,
+    starting_reason: str = "",
 ) -> LinkReport:
-    """Build the report of a server. `refusals` counts rejected requests by protocol code or reason."""
+    """Build the report of a server. `refusals` counts rejected requests by protocol code or reason.
+
+    With a `starting_reason`, a server that is not up counts as starting until it has an error.
+    """
+    state, reason = LinkState.UP if is_up else LinkState.DOWN, last_error
+    if starting_reason and not is_up and not last_error:
+        state, reason = LinkState.CONNECTING, starting_reason
     return LinkReport(
-        state=LinkState.UP if is_up else LinkState.DOWN,
+        state=state,
         address=address,
-        reason=last_error,
+        reason=reason,
         wire=WireCounts(requests=requests, refusals=refusals),
         counters=counters,
         listener=listener,
