@@ -436,6 +436,7 @@ class SparkplugUplink:
             return
         _log.info("the broker sends no echo but accepts NDEATH; reconnecting", extra={"uplink": self.name})
         self._echoes.death_accepted()
+        self.endpoint.reset_backoff()  # the broker works, whatever it did before
         self.endpoint.mark_established()
         self.link_closing()
         if self._check_timer is not None:
