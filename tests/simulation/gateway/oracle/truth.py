@@ -94,9 +94,10 @@ def sound_values_are_good(timeline: Timeline) -> Iterator[Violation]:
             if value is None or arrival.quality == "good" or value.size:
                 continue
             from_s, to_s = value.made_s - RECOVERY_S, value.replaced_s + trace.receivers[name].min_s
+            read_s = max([to_s, *value.sent_s[:1]])  # an event can be read after it was replaced
             if (
                 timeline.is_calm(trace.tags[value.tag].device, value.made_s, to_s)
                 and not timeline.may_pause(from_s, to_s)
-                and all(abs(clock.offset_s) < 60 for clock in timeline.clocks(from_s, to_s))
+                and all(abs(clock.offset_s) < 60 for clock in timeline.clocks(from_s, read_s))
             ):
                 yield Violation(f"sound value is not good at {name}", str(arrival))
