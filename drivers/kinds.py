@@ -49,3 +49,6 @@ DEFAULT_DRIVER: Final = "modbus"
 """The driver for a device with `host:` and no link, for `gateway probe` without a kind, and for the demo
 plant.
 """
+
+NOT_NEEDED_BY_THE_PLANT: Final = frozenset({"dicom-codecs"})
+"""Extras without which `gateway demo plant` runs. The Debian package omits them."""

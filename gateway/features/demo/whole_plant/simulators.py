@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from importlib.util import find_spec
 
-from drivers.kinds import DRIVER_LIBRARIES
+from drivers.kinds import DRIVER_LIBRARIES, NOT_NEEDED_BY_THE_PLANT
 from gateway.client.simulate.site import SiteSimulator
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.installing import install_instructions
@@ -18,7 +18,10 @@ def require_extras() -> None:
 
     The message lists them and the command that installs them.
     """
-    missing = sorted({extra for module, (_, extra) in DRIVER_LIBRARIES.items() if find_spec(module) is None})
+    missing = sorted(
+        {extra for module, (_, extra) in DRIVER_LIBRARIES.items() if find_spec(module) is None}
+        - NOT_NEEDED_BY_THE_PLANT
+    )
     if missing:
         command = install_instructions(*missing)
         raise GatewayError(f"the plant needs extras that are not installed ({', '.join(missing)}): {command}")
