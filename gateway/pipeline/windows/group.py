@@ -167,7 +167,7 @@ class SpanGroup:
             wall_ns=wall_ns,
             is_sure=is_sure,
         )
-        covered_ns = max(self._covered_ns, old_ns)
+        covered_ns, is_continued = max(self._covered_ns, old_ns), False
         if end_ns is not None:
             self.clock_offset_ns, self._covered_ns = wall_ns - monotonic_ns, covered_ns
             update_ns = wall_ns + max(0, self.next_ns - old_ns) if self.plan.so_far else NEVER_NS
@@ -176,18 +176,21 @@ class SpanGroup:
         else:
             left = self._left
             if self._was_read_in_span_of(wall_ns, monotonic_ns):
+                is_continued = self.plan.so_far and self._has_earlier_values
                 yield from self._move(wall_ns, monotonic_ns)
             else:
                 self._leave(
                     self.start_ns, covered_ns, dict(enumerate(map(RunningTag.combined_state, self.running)))
                 )
                 yield from self._split(wall_ns, monotonic_ns)
-            self._rejoin(left)
+            is_continued |= self._rejoin(left)
         for running in self.running if is_long(every) else ():
             if isinstance(running, LongRunningTag):
                 running.rewind(wall_ns)
             if not survives_step(running.function, every, wall_ns - old_ns):
                 running.before = running.state = None
+        if is_continued:  # otherwise the result of the other span stays until the next update
+            yield self._batch(wall_ns, monotonic_ns, is_finished=False)
 
     def _continue_until(self, end_ns: int, wall_ns: int) -> None:
         self.end_ns = end_ns
@@ -236,11 +239,11 @@ class SpanGroup:
         if self.plan.so_far and is_long(self.plan.every):
             self._left = _LeftSpan(start_ns, until_ns, states)
 
-    def _rejoin(self, left: _LeftSpan | None) -> None:
-        """Continue a running figure if the clock has returned to its span."""
+    def _rejoin(self, left: _LeftSpan | None) -> bool:
+        """Continue a running figure if the clock has returned to its span, and return whether it has."""
         every = self.plan.every
         if left is None or every is None or every.bounds_ns(left.start_ns, self._zone)[1] != self.end_ns:
-            return
+            return False
         interim = {} if self._left is None or self._left is left else self._left.states
         for column, state in left.states.items():
             running = self.running[column]
@@ -248,6 +251,7 @@ class SpanGroup:
             running.first_ns = None  # the history would repeat what `state` contains
         self.start_ns, self._covered_ns, self._left = left.start_ns, left.until_ns, None
         self._has_earlier_values = True
+        return True
 
     # Condition-based spans
 
