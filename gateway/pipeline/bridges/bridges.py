@@ -252,14 +252,19 @@ class Bridges(FlowService[BridgePlan]):
                 if report is Report.EVENT:
                     self._accept_event(active, batch, row, qualities[row])
                 else:
-                    self._accept(active, batch.values[row], qualities[row], report)
+                    value = batch.values[row]
+                    if batch.cause is Cause.INTEGRITY and active.seen and active.seen[0] != value:
+                        active.announced = batch.monotonic_ns, value
+                    self._accept(active, value, qualities[row], report)
 
     def _accept_event(self, active: ActiveRoute, batch: Batch, row: int, quality: Quality) -> None:
         """Accept an event. One from the past, or one that was sent before, only tells the state."""
         value, time_ns = batch.values[row], item_at(batch.source_time_ns, row)
         is_set_point = active.route.kind is TargetKind.SET_POINT
         is_copy = time_ns is not None and time_ns == active.event_ns and not is_set_point
-        active.event_ns = time_ns or active.event_ns
+        # The first event with a wrong time follows a copy of itself with the gateway's time.
+        is_copy |= active.announced == (batch.monotonic_ns, value)
+        active.event_ns, active.announced = time_ns or active.event_ns, None
         age_ns = 0 if time_ns is None else batch.received_ns - time_ns
         if not self._backlog.hold(active, value, quality, age_ns=age_ns, now_ns=self._clock.monotonic_ns()):
             self._accept(active, value, quality, Report.STATE if is_copy else Report.EVENT)
