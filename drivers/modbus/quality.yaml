@@ -91,6 +91,7 @@ writing:
   writes are never retried blindly: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
   command addresses and pairs of coils: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
   read-modify-write on a device that applies writes late: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
+  read-modify-write just after a restart of the gateway: {status: todo, why: "recent writes are not stored, so a bit that the device has confirmed but does not show yet is written back with its old value; `bit_write: mask` is not affected"}
   a pulse ends after an outage, an inhibit, a reload or a kill: {status: done, proof: [tests/drivers/modbus/test_pulses.py]}
   another gateway of a cluster ends a pulse: {status: todo, why: "the end is stored only on the gateway that began the pulse"}
   only the written tag is read after a write: {status: todo, why: "the device's whole scan class is read"}
