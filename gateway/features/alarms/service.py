@@ -46,6 +46,7 @@ _log = logging.getLogger("gateway.alarms")
 
 SAVE_NS_MIN: Final = 1_000_000_000  # minimum interval between saves of process-driven changes
 SAVE_NS_PER_BYTE: Final = 10_000  # a long list is saved less often: at most 100 kB per second
+_UNSAVED_CHANGES: Final = 1_000_000  # sequence numbers that a run may have used after its last save
 FAULTS: Final = Bound(
     noun="alarm_reported",
     unit="faults",
@@ -78,7 +79,8 @@ class AlarmService(FlowService[AlarmPlan]):
         self._storage_error = ""
         self._saved_state: SavedAlarms | None = self._read()
         # above any sequence number already published
-        first = max(self._saved_state.sequence + 1, clock.wall_ns() // 1_000_000)
+        last, now_ms = self._saved_state.sequence, clock.wall_ns() // 1_000_000
+        first = now_ms if now_ms > last else last + _UNSAVED_CHANGES
         self._register: Final = AlarmRegister(self._on_change, first=first)
         self._reported: Final = ReportedFaults(self._register)
         self._events: Final = AlarmEvents(note=hub.put_server_event, is_blocked=hub.is_blocked, clock=clock)
@@ -123,6 +125,8 @@ class AlarmService(FlowService[AlarmPlan]):
         saved, self._saved_state = self._saved_state, None
         if saved is not None:
             self._reported.restore(saved.faults, saved.alarms)
+        if section.events is not None and self._events.layout is None and not self._storage_error:
+            self._is_saved = False  # the next run needs the sequence number if its clock is behind
         self._events.layout = section.events
         self._fault_sources = section.fault_devices
         self._requests.shelve_max_ns = self._register.shelve_max_ns = section.shelve_max_ns
