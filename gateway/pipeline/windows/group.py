@@ -496,7 +496,7 @@ class SpanGroup:
             if saved.start_ns == self.start_ns != NEVER_NS:
                 running.before, running.unknown_from_ns = saved.state, saved.until_ns
                 running.known_from_ns = monotonic_ns  # a lower bound: the span may end without a value
-                running.is_partial = True  # even if a clock that was set back hides the gap
+                running.is_partial = running.spans is not None
                 self._has_earlier_values = True
                 if is_long(self.plan.every) and saved.until_ns > wall_ns:
                     self._covered_ns = saved.until_ns
