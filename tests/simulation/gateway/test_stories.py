@@ -34,6 +34,12 @@ def test_a_saved_story_obeys_the_laws(path):
     assert run(Story.parse(path.read_text()))[1] == []
 
 
+def test_the_story_in_the_manual_runs():
+    page = (HERE.parents[2] / "docs/development/simulation.md").read_text()
+    [text] = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
+    assert run(Story.parse(text))[1] == []
+
+
 def test_two_processes_produce_the_same_trace(tmp_path):
     steps = "wait 2,cloud goes refuse,disk fill,wait 2,disk free,gateway reload,gateway power_cut".split(",")
     story = Story(1, {name: {} for name in PARTS if name != "lever"}, tuple(steps))
