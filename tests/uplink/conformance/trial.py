@@ -63,17 +63,23 @@ class Trial:
         self.gateway.start()
 
     def status(self) -> Any:
-        """Return the uplink's status. Every call also checks that the account balances."""
-        self.account()
+        """Return the uplink's status. Every call also checks that the accounts balance."""
+        self._accounts()
         return self.gateway.uplink(UPLINK)
 
     def account(self) -> Any:
-        """Return the account of the rule, which must balance at every moment."""
-        [account] = self.gateway.get("/v1/status").json["receivers"]
-        terms = [account[term] for term in ("delivered", "waiting", "set_aside", "dropped")]
-        assert account["accepted"] == sum(terms), account
-        assert min(terms) >= 0, account
+        """Return the account of the only rule."""
+        [account] = self._accounts()
         return account
+
+    def _accounts(self) -> Any:
+        """Return all accounts, also those of removed rules. Each must balance at every moment."""
+        accounts = self.gateway.get("/v1/status").json["receivers"]
+        for account in accounts:
+            terms = [account[term] for term in ("delivered", "waiting", "set_aside", "dropped")]
+            assert account["accepted"] == sum(terms), account
+            assert min(terms) >= 0, account
+        return accounts
 
     def findings(self) -> str:
         """Return what `/healthz` reports about the uplink."""
