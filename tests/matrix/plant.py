@@ -33,6 +33,7 @@ from tests.matrix.fault_proxy import GARBAGE, FaultProxy, trickle
 from tests.matrix.rows import Fault
 from tests.simulation.gateway.threads import LoopThread, SocketEnvironment
 from tests.system.waiting import LOOPBACK
+from tests.timeouts import Deadline
 from tests.torture.plant_surroundings import (
     FailingNetwork,
     VirtualClock,
@@ -76,6 +77,13 @@ def raising(
     return patch.object(owner, name, faulty)
 
 
+class _JournalDisk(SmallDisk):
+    """A disk on which only the value journal runs out of space, as if it had a separate partition."""
+
+    def has_space(self, path: Path) -> bool:
+        return "documents" in path.parts or super().has_space(path)
+
+
 class _PlantEnvironment(SocketEnvironment):
     def __init__(self, disk: SmallDisk, fault_of: Callable[[LoopThread], Fault | None]) -> None:
         super().__init__(filesystem=disk)
@@ -103,7 +111,7 @@ class Plant:
     ) -> None:
         """A subclass passes the peers of the components that it adds in `_config`."""
         self._folder: Final = folder
-        self._clock, self._disk = VirtualClock(), SmallDisk(folder / "state" / "journal")
+        self._clock, self._disk = VirtualClock(), _JournalDisk(folder / "state" / "journal")
         self._servers: Final[dict[str, Any]] = {
             "link/boilers": peers.Device("boiler"),
             "link/meters": peers.Device("meter"),
@@ -218,7 +226,23 @@ class Plant:
                 self.gateway.stop()
                 code = await task
             assert code == 0
-        await asyncio.sleep(1)  # the sockets close
+        await self._await_closed_sockets(loop)
+
+    async def _await_closed_sockets(self, loop: Any) -> None:
+        """Fail if a connection stays open. Otherwise the garbage collector would blame a later test."""
+
+        def list_open() -> list[Any]:
+            return [transport for transport in loop._transports.values() if transport._sock is not None]
+
+        await asyncio.sleep(1)
+        limit = Deadline(5)  # a busy kernel delivers the last segments late, even on loopback
+        while list_open() and not limit.has_expired():
+            await asyncio.sleep(0)
+        leaked = [(item.get_protocol(), item.get_extra_info("sockname")) for item in list_open()]
+        for transport in list_open():
+            transport.abort()
+        await asyncio.sleep(0)
+        assert not leaked, (leaked, self._ports, self._addresses())
 
     async def _start_peers(self, stack: contextlib.AsyncExitStack) -> None:
         for key, peer in self._servers.items():
