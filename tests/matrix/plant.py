@@ -236,7 +236,7 @@ class Plant:
 
         await asyncio.sleep(1)
         limit = Deadline(5)  # a busy kernel delivers the last segments late, even on loopback
-        while list_open() and not limit.has_expired():
+        while list_open() and not limit.has_expired():  # noqa: ASYNC110 - transports have no event
             await asyncio.sleep(0)
         leaked = [(item.get_protocol(), item.get_extra_info("sockname")) for item in list_open()]
         for transport in list_open():
