@@ -37,6 +37,7 @@ class History(Part):
         started_s, numbers = self.world.now_s(), set()
         while True:
             page = await self.world.get("/v1/history?" + urlencode(query, doseq=True))
+            assert "rows" in page, page
             for row in page["rows"]:
                 if row["kind"] == "value":
                     numbers.add(self.world.arrive_row(self.name, row, origin=_origin(row)).number)
