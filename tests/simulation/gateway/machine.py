@@ -63,7 +63,7 @@ class MachineClock:
 
     def step(self, ns: int) -> None:
         """Step the wall clock, without changing whether it counts as synchronised."""
-        self.error_ns += ns
+        self.error_ns += max(ns, -self.wall_ns())  # Linux has no time before 1970
 
     def synchronise(self) -> None:
         """Step the wall clock to the true time, and report it as synchronised."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from tests.simulation.gateway.oracle.timeline import RECOVERY_S, Timeline, Violation
+from tests.simulation.gateway.oracle.timeline import RECORD_BYTES_PER_S, RECOVERY_S, Timeline, Violation
 
 FAILED = {"degraded", "down"}
 STOP_S = 5
@@ -49,6 +49,10 @@ def faults_are_named(timeline: Timeline) -> Iterator[Violation]:
 def _is_flowing(timeline: Timeline, part: str, from_s: float, to_s: float) -> bool:
     trace = timeline.trace
     if part == "disk":
+        rooms = [note.data for note in trace.noted("room") if note.at_s < from_s][-1:]
+        rooms += [note.data for note in trace.noted("room") if from_s <= note.at_s <= to_s]
+        if max(rooms, default=0) > RECORD_BYTES_PER_S:
+            return False  # the disk is not full, because the gateway has deleted files
         if all(receiver.spills or receiver.min_s for receiver in trace.receivers.values()):
             return False
     elif timeline.may_pause(from_s, to_s):

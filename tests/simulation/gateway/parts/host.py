@@ -68,6 +68,11 @@ class Disk(Part):
             self.world.set_fault(self.name, "full")
             self.world.machine.disk.fill()
 
+    async def observe(self) -> None:
+        """Note the space that the gateway has freed on a disk that was filled."""
+        if self.is_full:
+            self.world.note(self.name, "room", self.world.machine.disk.room)
+
     async def do_free(self) -> None:
         self.is_full = False
         self.world.set_fault(self.name, None)
