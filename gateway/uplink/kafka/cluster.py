@@ -52,6 +52,17 @@ def key_hash(key: bytes) -> int:
     return int(murmur2(key)) & 0x7FFF_FFFF
 
 
+class _Connection(AIOKafkaConnection):  # type: ignore[misc]  # aiokafka has no types
+    """A connection that releases its socket at once, also when aiokafka closes it after a failed login."""
+
+    def close(self, reason: object = None, exc: BaseException | None = None) -> Any:
+        """Drop the connection. An orderly TLS shutdown would wait up to 30 s for the broker."""
+        writer = self._writer
+        if writer is not None and not writer.is_closing():  # Python 3.11 cannot abort a closed TLS transport
+            writer.transport.abort()
+        return super().close(reason, exc)
+
+
 class Cluster:
     """The connections of one client. Methods raise `LinkError` or `NotReadyError` with a broker's address."""
 
@@ -66,7 +77,7 @@ class Cluster:
         self._credentials: Final = credentials
         self._client_id: Final = model.client_id or f"gateway-{gateway}"
         self._timeout_s: Final = timeout_s
-        self._connections: Final[dict[HostPort, tuple[AIOKafkaConnection, asyncio.StreamWriter]]] = {}
+        self._connections: Final[dict[HostPort, _Connection]] = {}
         self._bootstrap = list(model.brokers)  # the first one is asked for metadata
 
     async def connect(self) -> HostPort:
@@ -129,9 +140,7 @@ class Cluster:
 
     def close(self) -> None:
         """Drop all connections, and forget the leaders."""
-        for connection, writer in self._connections.values():
-            if not writer.is_closing():  # aborting a closed TLS transport fails in Python 3.11
-                writer.transport.abort()
+        for connection in self._connections.values():
             connection.close()
         self._connections.clear()
         self.leaders.clear()
@@ -155,16 +164,16 @@ class Cluster:
 
     async def _request(self, address: HostPort, request: object) -> Any:
         with self._translating_errors(address):
-            connection, _ = self._connections.get(address, (None, None))
+            connection = self._connections.get(address)
             if connection is not None and not connection.connected():  # brokers close idle connections
                 connection.close()
                 connection = None
             connection = connection or await self._open(address)
             return await connection.send(request)
 
-    async def _open(self, address: HostPort) -> AIOKafkaConnection:
+    async def _open(self, address: HostPort) -> _Connection:
         model, credentials = self._model, self._credentials
-        connection = AIOKafkaConnection(
+        connection = _Connection(
             address.host,
             address.port,
             client_id=self._client_id,
@@ -175,8 +184,8 @@ class Cluster:
             sasl_plain_username=model.username,
             sasl_plain_password=credentials.secrets.get("password_file"),
         )
-        _, writer = await connection.connect()
-        self._connections[address] = connection, writer
+        await connection.connect()
+        self._connections[address] = connection
         return connection
 
     @contextmanager
