@@ -26,6 +26,7 @@ class SlotFile:
         self._filesystem = filesystem
         self._number: int | None = None  # sequence number of the latest write; None until the file is read
         self._slot = 0  # slot for the next write; the other slot is durable
+        self._has_written = False  # until then, the file may have unsynced changes of an earlier process
 
     def read(self) -> bytes | None:
         """Return the latest value, or None if neither slot is valid. Raises `OSError`."""
@@ -55,6 +56,8 @@ class SlotFile:
         except FileNotFoundError:
             file, is_new = self._filesystem.create(self._path), True
         try:
+            if not (is_new or self._has_written):
+                file.fdatasync()
             head = _HEAD.pack(_MAGIC, number, len(body), 0)
             data = _HEAD.pack(_MAGIC, number, len(body), crc32(body, crc32(head))) + body
             file.pwrite(data, self._slot * SLOT_BYTES)
@@ -62,9 +65,9 @@ class SlotFile:
                 file.fdatasync()
         finally:
             file.close()
-        if is_new:
+        if is_new or not self._has_written:
             self._filesystem.sync_directory(self._path.parent)
-        self._number = number
+        self._number, self._has_written = number, True
         if is_synced or is_new:
             self._slot = 1 - self._slot
 

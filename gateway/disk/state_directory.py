@@ -36,6 +36,7 @@ PUBLISH_RULES: Final = "publish-rules"  # settings with which the backlog of a r
 BACKLOG_AT_STOP: Final = "backlog-at-stop"  # backlog of each journal directory at shutdown
 DOCUMENT_ROUTING: Final = "document-routing"  # lets documents be rerouted after a rollback
 LOSSES: Final = "losses"  # data losses that no operator has acknowledged
+UNSAVED_ALARMS: Final = "alarms-unsaved"  # marks of alarm changes that may be published but not saved
 PULSES: Final = "pulses"  # ends of pulses that devices have not confirmed
 CONFIGURATION: Final = "configuration"  # drafts and previous configurations
 DOCUMENTS: Final = "documents"  # separate journal for documents, inside the journal directory
@@ -123,7 +124,13 @@ def is_backed_up(name: str) -> bool:
 
     Fleet membership is not. Nor are the ends of pulses, which a restore would write to devices.
     """
-    return is_gateway_data(name) and name not in {FLEET_AGENT, FLEET_PROGRAMS, FLEET_UPDATES, PULSES}
+    return is_gateway_data(name) and name not in {
+        FLEET_AGENT,
+        FLEET_PROGRAMS,
+        FLEET_UPDATES,
+        PULSES,
+        UNSAVED_ALARMS,
+    }
 
 
 def is_gateway_data(name: str) -> bool:

@@ -70,6 +70,8 @@ class Series:
                 lines.extend(data[:end].split(b"\n")[:-1])
                 if number == numbers[-1]:
                     self._file, self._size, self._number = file, end, number
+                    file.fdatasync()  # a killed process may have synced neither the lines nor the name
+                    self._files.sync_directory(self._directory)
                 else:
                     file.close()
         except OSError as error:
