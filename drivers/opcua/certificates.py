@@ -29,6 +29,7 @@ from drivers.opcua.wire.status_codes import StatusCode
 from gateway.aio.environment import current_environment
 from gateway.core.errors import ConfigError
 from gateway.disk.atomic_file import give_to_owner, replace_file
+from gateway.disk.filesystem import DISK_FULL_ERRNOS
 
 FOLDER: Final = "opcua"  # in the state directory; contains one certificate folder per link
 KEY_FILE: Final = "key.pem"
@@ -81,13 +82,17 @@ class CertificateFolder:
         self.folder: Final = folder
         self._trusts_all: Final = trusts_anybody
         self._trust_list = _TrustList([], set(), [], [])
+        self._unsaved: tuple[bytes, bytes] | None = None  # a new certificate and its key
 
     # Own certificate
 
-    def open_identity(self, application_uri: str, hosts: Iterable[str], now_ns: int) -> Identity:
+    def open_identity(
+        self, application_uri: str, hosts: Iterable[str], now_ns: int, *, may_defer: bool = False
+    ) -> Identity:
         """Load our certificate and key, creating them if there is no certificate. Blocks. Raises ConfigError.
 
-        An existing certificate is never replaced, because clients trust it.
+        An existing certificate is never replaced, because clients trust it. With `may_defer`, a new one is
+        also returned if the disk is full; call `save_identity` while `is_unsaved`.
         """
         certificate_file, key_file = self.folder / "own" / "certificate.der", self.folder / "own" / KEY_FILE
         try:
@@ -95,9 +100,14 @@ class CertificateFolder:
                 problem = "is missing: a backup includes it only if made with --with-secrets"
                 raise ConfigError(f"{key_file} {problem}. Restore it, or run gateway opcua renew")
             if not certificate_file.exists():
-                self._create_identity(certificate_file, key_file, application_uri, hosts, now_ns)
-            certificate = x509.load_der_x509_certificate(certificate_file.read_bytes())
-            key = _read_key(key_file.read_bytes())
+                self._unsaved = self._unsaved or _new_identity(application_uri, hosts, now_ns)
+            try:
+                self.save_identity()
+            except OSError as error:
+                if not may_defer or error.errno not in DISK_FULL_ERRNOS:
+                    raise
+            der, pem = self._unsaved or (certificate_file.read_bytes(), key_file.read_bytes())
+            certificate, key = x509.load_der_x509_certificate(der), _read_key(pem)
         except (OSError, ValueError, TypeError) as error:
             raise ConfigError(
                 f"{self.folder / 'own'}: cannot load the application certificate: {error}"
@@ -116,21 +126,26 @@ class CertificateFolder:
             int(certificate.not_valid_after_utc.timestamp()) * 1_000_000_000,
         )
 
-    def _create_identity(
-        self, certificate_file: Path, key_file: Path, application_uri: str, hosts: Iterable[str], now_ns: int
-    ) -> None:
-        for name in ("own", "trusted", "issuers", "rejected"):
-            (self.folder / name).mkdir(parents=True, exist_ok=True)
-        key = current_environment().rsa_key()
-        certificate = make_certificate(key, application_uri, list(hosts), now_ns)
-        pem = key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        )
-        der = certificate.public_bytes(serialization.Encoding.DER)
-        for path, data, mode in ((key_file, pem, 0o600), (certificate_file, der, 0o644)):
-            replace_file(current_environment().filesystem, path, data, mode=mode)
-            give_to_owner(path)
-        _log.info("OPC UA certificate created", extra={"file": str(certificate_file)})
+    @property
+    def is_unsaved(self) -> bool:
+        """Whether our certificate exists only in memory."""
+        return self._unsaved is not None
+
+    def save_identity(self) -> None:
+        """Save a new certificate, unless an operator has installed one meanwhile. Blocks. Raises OSError."""
+        certificate_file = self.folder / "own" / "certificate.der"
+        if self._unsaved is not None and not certificate_file.exists():
+            der, pem = self._unsaved
+            for name in ("own", "trusted", "issuers", "rejected"):
+                (self.folder / name).mkdir(parents=True, exist_ok=True)
+            for path, data, mode in (
+                (certificate_file.with_name(KEY_FILE), pem, 0o600),
+                (certificate_file, der, 0o644),
+            ):
+                replace_file(current_environment().filesystem, path, data, mode=mode)
+                give_to_owner(path)
+            _log.info("OPC UA certificate created", extra={"file": str(certificate_file)})
+        self._unsaved = None
 
     def retire(self) -> None:
         """Rename our certificate and key to `*.old`, so that the next start creates new ones.
@@ -228,6 +243,16 @@ class CertificateFolder:
             _log.warning(
                 "cannot save a rejected certificate", extra={"file": str(path), "reason": str(error)}
             )
+
+
+def _new_identity(application_uri: str, hosts: Iterable[str], now_ns: int) -> tuple[bytes, bytes]:
+    """Return a new certificate as DER, and its key as PEM."""
+    key = current_environment().rsa_key()
+    certificate = make_certificate(key, application_uri, list(hosts), now_ns)
+    pem = key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return certificate.public_bytes(serialization.Encoding.DER), pem
 
 
 def application_uris(certificate: x509.Certificate) -> list[str]:

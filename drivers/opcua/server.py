@@ -51,6 +51,7 @@ from gateway.pipeline.flow.point_in_time import SnapshotGetter
 MESSAGE_SIZE_MAX: Final = 4 << 20
 LOGINS_MAX: Final = 20  # maximum number of pending password checks
 RETRY_S: Final = 30.0  # retry interval if the certificate cannot be loaded or created
+SAVE_RETRY_S: Final = 2.0
 DAY_NS: Final = 86_400_000_000_000
 USER_CHECK_INTERVAL_NS: Final = 60_000_000_000
 TIMER_RETRY_NS: Final = 1_000_000_000  # delay before the timers run again after an exception
@@ -271,13 +272,16 @@ class OpcUaServer:
 
     async def run(self) -> None:
         """Serve until cancelled."""
-        self._thread = Worker("opcua-logins")
+        self._thread, stopped = Worker("opcua-logins"), asyncio.Event()
         try:
             self.open(await self._open_identity(self._thread))
             self._timer = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self.clock, fire=self.on_timer)
             self.check_timers()
+            if self._certificates.is_unsaved:
+                self.launch("save the OPC UA certificate", self._save_identity(self._thread, stopped))
             await self.listener.serve()
         finally:
+            stopped.set()
             if self._timer is not None:
                 self._timer.cancel()
             self._point_services.close()
@@ -307,7 +311,10 @@ class OpcUaServer:
             try:
                 identity = await thread.run(
                     lambda: self._certificates.open_identity(
-                        self._endpoint_settings.application_uri, self._hosts, self.clock.wall_ns()
+                        self._endpoint_settings.application_uri,
+                        self._hosts,
+                        self.clock.wall_ns(),
+                        may_defer=True,
                     )
                 )
             except ConfigError as error:
@@ -320,6 +327,21 @@ class OpcUaServer:
             else:
                 self._certificate_error = ""
                 return identity
+
+    async def _save_identity(self, thread: Worker, stopped: asyncio.Event) -> None:
+        """Save a certificate that was created on a full disk, as soon as there is space."""
+        reason = ""
+        while self._certificates.is_unsaved and not stopped.is_set():
+            try:
+                await thread.run(self._certificates.save_identity)
+            except OSError as error:
+                if str(error) != reason:
+                    reason = str(error)
+                    _log.error(
+                        "cannot save the OPC UA server certificate; retrying. A restart would replace it",
+                        extra={"link": self.name, "reason": reason},
+                    )
+                await asyncio.sleep(SAVE_RETRY_S)
 
     def accept(self, connection: Connection) -> ClientConnection:
         """Create the handler for a newly accepted connection."""
