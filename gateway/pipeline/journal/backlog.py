@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import zlib
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
-from operator import attrgetter
+from itertools import accumulate, chain
+from operator import attrgetter, sub
 from typing import Final
 
 import msgspec
@@ -14,6 +16,27 @@ from gateway.disk.record import OVERHEAD_BYTES, Entry, Position
 from gateway.pipeline.journal.acknowledged import Range
 
 _UPTO: Final = attrgetter("upto")
+
+
+class PackedPositions:
+    """A set of positions that stays compressed until it is first searched."""
+
+    __slots__ = ("_packed", "_unpacked")
+
+    def __init__(self, epochs: Sequence[int], seqs: Sequence[int]) -> None:
+        steps = (array("q", map(sub, column, chain((0,), column))) for column in (epochs, seqs))
+        self._packed: Final = [zlib.compress(column.tobytes(), 1) for column in steps]
+        self._unpacked: list[array[int]] = []
+
+    def __contains__(self, position: Position) -> bool:
+        if not self._unpacked:
+            self._unpacked = [
+                array("q", accumulate(array("q", zlib.decompress(data)))) for data in self._packed
+            ]
+        (epochs, seqs), (epoch, seq) = self._unpacked, position
+        end = bisect_right(epochs, epoch)
+        index = bisect_left(seqs, seq, bisect_left(epochs, epoch), end)
+        return index < end and seqs[index] == seq
 
 
 class Slice(msgspec.Struct, gc=False):
@@ -26,6 +49,8 @@ class Slice(msgspec.Struct, gc=False):
     ratio: float  # size on disk divided by `plain_bytes`
     opened_ns: int  # running time before which none of the records was appended
     closed_ns: int | None = None  # running time by which all were; None while more can be added
+    # After thinning, the remaining records of each stream. A reader may still acknowledge the others.
+    survivors: Sequence[PackedPositions] | None = None
 
     @property
     def size_bytes(self) -> float:
@@ -71,6 +96,8 @@ class Backlog:
         if position > part.upto:
             part = slices[bisect_left(slices, position, key=_UPTO)]
         if position <= part.after or not part.records:
+            return False
+        if part.survivors is not None and not any(position in kept for kept in part.survivors):
             return False
         size = part.plain_bytes // part.records
         part.records -= 1
@@ -139,6 +166,11 @@ class RecordList:
             inner_records, inner_size = self.measure(max(start, after), min(end, upto))
             records, size = records - inner_records, size - inner_size
         return records, size
+
+    def positions(self, after: Position, upto: Position) -> PackedPositions:
+        """Return the positions of the records in (after, upto]."""
+        rows = slice(self._count_upto(after), self._count_upto(upto))
+        return PackedPositions(self._epochs[rows], self._seqs[rows])
 
     def _count_upto(self, position: Position) -> int:
         epoch, seq = position

@@ -142,6 +142,7 @@ class LaneThinning:
             left = [kept.measure(max(part.after, cursor.low), part.upto, cursor.ranges) for kept in lists]
             records = min(part.records, sum(count for count, _ in left))
             backlog.resize(part, records=records, plain_bytes=sum(size for _, size in left), ratio=ratio)
+            part.survivors = [kept.positions(part.after, part.upto) for kept in lists]
         values = sum(result.values.get(stream, 0) for stream in cursor.streams)
         cursor.thinned += values
         removed = waiting - cursor.waiting

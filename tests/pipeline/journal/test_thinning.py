@@ -249,3 +249,15 @@ def test_thinning_keeps_acknowledged_records_for_history() -> None:
     assert remaining[0] == 1
     assert sum(seq <= 150 for seq in remaining) > 30
     assert remaining[-1] == 2200
+
+
+def test_a_record_that_was_read_before_thinning_leaves_the_count_once() -> None:
+    bench, cursor = open_thin(FaultyFileSystem())
+    run(bench, 100)
+    in_flight = bench.backlog(cursor)[:30]
+    while not cursor.thinned:
+        run(bench, 1)
+    assert set(numbers(in_flight)) - set(numbers(bench.backlog(cursor)))
+    for record in in_flight:
+        cursor.acknowledge(record.after, record.position)
+        assert cursor.waiting == len(bench.backlog(cursor))
