@@ -149,6 +149,7 @@ class Gateway:
             self._state,
             clock=self._clock,
             writing=self._reading,
+            auditing=self._auditing,
             run_in_thread=self._auditing.run,
         )
         audit = Audit(self._store.filesystem, self._state / "audit")

@@ -28,9 +28,12 @@ from gateway.api.request import ApiError, Listener, Request, Response, json_resp
 from gateway.api.route import Fallback, Route
 from gateway.core.alarms import Alarms
 from gateway.core.role import Role
+from gateway.features.alarms.compiling import has_loss_alarm
 from gateway.features.alarms.history_routes import AlarmRecords, AlarmRoutes, Notifier
 from gateway.features.alarms.list_routes import AlarmListRoutes, SearchableAlarms
+from gateway.features.alarms.loss_list import LossList
 from gateway.features.alarms.payloads import PATH, AlarmList, AlarmsDone, AlarmSource, parse_request
+from gateway.pipeline.delivery.losses import LossRegister
 
 
 class AlarmBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -60,9 +63,14 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
 
     def source(request: Request) -> AlarmSource:
         service = ports.service(_AlarmService)
-        if service is None:
+        if service is not None:
+            return service
+        losses, site = ports.host(LossRegister), ports.site()
+        if not losses.has_findings or not has_loss_alarm(site):
             raise not_served(request)
-        return service
+        return LossList(
+            losses, gateway=site.name, now_ns=ports.clock.wall_ns(), launch=ports.supervisor.launch
+        )
 
     def change(request: Request) -> asyncio.Future[Response]:
         form, execute = request.form(), source(request).execute

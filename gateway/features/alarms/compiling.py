@@ -31,6 +31,11 @@ def has_system_alarms(site: Site) -> bool:
     """
     if not site.sections & {"alarms", "console"} and _notify_section(site) is None:
         return False
+    return has_loss_alarm(site)
+
+
+def has_loss_alarm(site: Site) -> bool:
+    """Return whether a data loss raises an alarm. Unlike other system alarms, it needs no section."""
     from gateway.features.alarms.config import alarms_section
 
     return alarms_section(site).section.own
@@ -66,6 +71,8 @@ def _plan(compiled: PlanInput) -> AlarmPlan | None:
             reporting |= {site_source(name) for name in (site.site, *sites.other_sites)}
     if not watched and not reporting:
         return None
+    if has_loss_alarm(site):
+        reporting.add(site.name)
     from gateway.features.alarms.plan import compile_alarms
 
     events = next((layout for layout in compiled.notes if layout.device == EVENTS), None)

@@ -40,6 +40,7 @@ class AlarmEvents:
         self._clock: Final = clock
         self._waiting: Final[deque[str]] = deque()
         self._dropped = 0
+        self._unwritten = 0  # changes that were appended since the journal became blocked
         self.layout: Layout | None = None  # None if no rule publishes alarms
 
     def add(self, state: AlarmState, before: AlarmState) -> None:
@@ -57,9 +58,18 @@ class AlarmEvents:
         return bool(self._waiting)
 
     def flush(self) -> None:
-        """Write the queued changes to the journal, unless it is blocked."""
+        """Append the queued changes to the journal, which sends them without waiting for the disk.
+
+        A blocked journal may hold them in memory, so it gets no more once it has `WAITING_MAX`.
+        """
         waiting, layout = self._waiting, self.layout
-        if not waiting or layout is None or self._is_blocked():
+        if not waiting or layout is None:
+            return
+        if not self._is_blocked():
+            self._unwritten = 0
+        elif self._unwritten < WAITING_MAX:
+            self._unwritten += len(waiting)
+        else:
             return
         batch = Batch(
             layout=layout,

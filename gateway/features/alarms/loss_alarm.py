@@ -15,6 +15,7 @@ _log = logging.getLogger("gateway.alarms")
 
 _PART: Final = "data"
 _CODE: Final = "lost"
+CONDITION: Final = f"{_PART} {_CODE}"
 
 
 class LossAlarm:
@@ -25,27 +26,33 @@ class LossAlarm:
         self._launch: Final = launch
         self._shown: tuple[DataLoss, ...] = ()  # the losses when the alarm was last seen unacknowledged
         self._is_busy = False
+        self._must_retry = False  # the alarm list could not save the acknowledgement
 
     def update(self, alarms: Alarms, reported: ReportedAlarms, gateway: str) -> None:
         """Raise or clear the alarm, or pass on an acknowledgement. Call it every second."""
         if self._is_busy:
             return
-        state = alarms.find(f"{gateway}:{_PART} {_CODE}")
+        state = alarms.find(f"{gateway}:{CONDITION}")
         if state is not None and state.is_active and (state.is_acknowledged or not self._losses.has_findings):
             self._is_busy = True
             self._launch("acknowledge data losses", self._clear(alarms, reported, state))
         elif self._losses.has_findings:
-            self._shown = self._losses.current()
+            self._shown, self._must_retry = self._losses.current(), False
             fault = Fault(code=_CODE, text=self._losses.describe(), priority=AlarmPriority.HIGH)
             reported.report(gateway, [fault], part=_PART)
+        elif state is not None and self._must_retry and self._losses.is_saved:
+            self._is_busy = True
+            self._launch("acknowledge data losses", self._clear(alarms, reported, state))
 
     async def _clear(self, alarms: Alarms, reported: ReportedAlarms, state: AlarmState) -> None:
         """Clear the alarm. Losses that remain raise it again."""
+        self._must_retry = False
         try:
             if state.is_acknowledged:
                 await self._losses.acknowledge(by=state.changed_by, why=state.comment, shown=self._shown)
             elif self._shown and (by := self._losses.acknowledged_by):
-                await alarms.acknowledge(state.name, by=by)  # if this is rejected, the alarm stays listed
+                rejection = await alarms.acknowledge(state.name, by=by)
+                self._must_retry = bool(rejection) and state.is_active
         except StorageError as error:
             _log.error("cannot acknowledge the data losses", extra={"reason": str(error)})
         finally:

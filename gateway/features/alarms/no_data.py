@@ -34,6 +34,7 @@ class NoDataWatch:
     def __init__(self, alarm: Alarm, sources: Sequence[Source], now: ClockReading) -> None:
         self.alarm: Final = alarm
         self.sources: Final = tuple(sources)
+        self.has_data = False  # at the last check
         check = alarm.spec.check
         assert isinstance(check, NoData)
         self._check: Final = check
@@ -44,9 +45,10 @@ class NoDataWatch:
         self, register: AlarmRegister, state_of: Callable[[Layout], LayoutState], now: ClockReading
     ) -> None:
         """Raise or clear the alarm, depending on how long there has been no fresh value."""
-        if any(
+        self.has_data = any(
             _has_fresh_value(source, state_of(source.layout), now.monotonic_ns) for source in self.sources
-        ):
+        )
+        if self.has_data:
             self._last_value_ns = now.monotonic_ns
         is_silent = now.monotonic_ns - self._last_value_ns >= self._check.after_ns
         if is_silent is not self.alarm.state.is_active:

@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +37,8 @@ from gateway.features.alarms.plan import AlarmPlan, PlannedLayout
 from gateway.features.alarms.register import AlarmRegister
 from gateway.features.alarms.removal import listed_as
 from gateway.features.alarms.reported import FAULTS_MAX, ReportedFaults
+from gateway.features.alarms.restatement import Restatement
+from gateway.features.alarms.run_marks import RunMarks
 from gateway.features.alarms.search import AlarmSearch
 from gateway.features.alarms.storage import AlarmStorage, SavedAlarms
 from gateway.features.alarms.views import AlarmViews
@@ -77,13 +80,16 @@ class AlarmService(FlowService[AlarmPlan]):
         self._storage: Final = AlarmStorage(filesystem, state)
         self._history: Final = AlarmHistory(filesystem, state)
         self._storage_error = ""
-        self._saved_state: SavedAlarms | None = self._read()
+        self._marks: Final = RunMarks(filesystem, state)
+        self._saved_state: SavedAlarms | None = self._marks.complete(self._read())
         # above any sequence number already published
         last, now_ms = self._saved_state.sequence, clock.wall_ns() // 1_000_000
         first = now_ms if now_ms > last else last + _UNSAVED_CHANGES
         self._register: Final = AlarmRegister(self._on_change, first=first)
         self._reported: Final = ReportedFaults(self._register)
         self._events: Final = AlarmEvents(note=hub.put_server_event, is_blocked=hub.is_blocked, clock=clock)
+        self._first_sequence: Final = first
+        self._restatement: Final = Restatement(self._register, self._events)
         self._requests: Final = OperatorActions(
             self._register,
             self._storage,
@@ -101,7 +107,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._loop: Final = asyncio.get_running_loop()
         self._timer: Final = DeadlineTimer(loop=self._loop, clock=clock, fire=self._on_deadline)
         self._fault_sources: Collection[str] = ()
-        self._is_flushing = False
+        self._is_flushing = self._is_stopped = False
         self._is_saved = True
         self._save_ns = 0  # earliest time for the next save
 
@@ -139,6 +145,8 @@ class AlarmService(FlowService[AlarmPlan]):
         if saved is not None:
             self._register.flood.restore(saved.flood, now.wall_ns - now.monotonic_ns, now.monotonic_ns)
             self._record_removed(saved.alarms, now)
+            names = (spec.name for spec in section.specs())
+            self._restatement.names = tuple(names) if self._marks.was_interrupted else saved.to_restate
         previous, self._layouts = self._layouts, {}
         for planned in section.layouts:
             before = previous.get(planned.layout)
@@ -172,10 +180,12 @@ class AlarmService(FlowService[AlarmPlan]):
     async def start(self, section: AlarmPlan) -> None:  # noqa: ARG002 - `connect` has applied it
         """Start evaluating values."""
         self._watch_values()
+        await self._mark_run()
 
     async def reload(self, section: AlarmPlan) -> bool:  # noqa: ARG002 - `connect` has applied it
         """Start evaluating the values of the new plan's layouts."""
         self._watch_values()
+        self._launch("mark unsaved alarms", self._mark_run())
         return True
 
     def _watch_values(self) -> None:
@@ -205,6 +215,8 @@ class AlarmService(FlowService[AlarmPlan]):
         self._layouts = {}
         self._watch_values()
         self._events.flush()
+        self._is_stopped = True
+        self._is_saved &= not self._restatement.names and self._events.layout is None
         await self._save()
         await self._run_in_thread(self._history.close)
         self._storage.close()
@@ -218,6 +230,8 @@ class AlarmService(FlowService[AlarmPlan]):
             alarms.each_second(now)
         for watch in self._no_data_watches:
             watch.check(self._register, self._layout_state, now)
+        if self._restatement.publish(self._no_data_watches, now):
+            self._is_saved = False
         self._after_change()
         if self._history.has_pending:
             self._launch("history of alarms", self._write_history())
@@ -312,7 +326,23 @@ class AlarmService(FlowService[AlarmPlan]):
     def _to_save(self, proposed: Iterable[AlarmState] = ()) -> SavedAlarms:
         alarms = tuple(self._register.persistent_states(proposed))
         flood = self._register.flood.to_saved(self._clock.wall_ns() - self._clock.monotonic_ns())
-        return SavedAlarms(self._register.last, alarms, self._reported.to_saved(), flood)
+        to_restate = self._restatement.names if self._is_stopped else ()
+        return SavedAlarms(self._register.last, alarms, self._reported.to_saved(), flood, to_restate)
+
+    async def _mark_run(self) -> None:
+        async with self._requests.write_lock:
+            if self._events.layout is not None and not self._is_stopped:
+                await self._run_in_thread(partial(self._marks.write, self._first_sequence, self._to_save()))
+
+    def _write(self, saved: SavedAlarms, *, is_publishing: bool) -> int:
+        """Save the list and update the marks. Blocks."""
+        try:
+            size = self._storage.save(saved)
+        except StorageError:
+            self._marks.write(self._first_sequence, saved)
+            raise
+        self._marks.write(self._first_sequence if is_publishing else None)
+        return size
 
     async def _save(self) -> None:
         async with self._requests.write_lock:
@@ -320,8 +350,14 @@ class AlarmService(FlowService[AlarmPlan]):
                 return
             self._is_saved = True  # later changes are included in the next save
             saved, size = self._to_save(), [0]
+            # Changes that a blocked journal has not written are lost at a stop.
+            is_publishing = self._events.layout is not None and (
+                not self._is_stopped or self._hub.is_blocked()
+            )
             try:
-                await self._run_in_thread(lambda: size.append(self._storage.save(saved)))
+                await self._run_in_thread(
+                    lambda: size.append(self._write(saved, is_publishing=is_publishing))
+                )
                 self._storage_error = ""
             except StorageError as error:
                 self._is_saved = False

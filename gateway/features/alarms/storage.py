@@ -25,6 +25,7 @@ class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
     alarms: tuple[AlarmState, ...] = ()
     faults: tuple[SavedFault, ...] = ()
     flood: tuple[tuple[int, int], ...] = ()  # during a flood: (wall-clock time, number of new alarms)
+    to_restate: tuple[str, ...] = ()  # as `Restatement.names`; only in the final save of a run
 
 
 class AlarmAuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -14,8 +14,9 @@ from gateway.config.site import Site
 from gateway.core.abilities import implements
 from gateway.core.alarms import ActiveFaults, AlarmPriority, Alarms, Fault, ReportedAlarms, SiteProblems
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.components import ComponentKind
 from gateway.core.service import Service
-from gateway.features.alarms.compiling import has_system_alarms
+from gateway.features.alarms.compiling import has_loss_alarm, has_system_alarms
 from gateway.features.alarms.loss_alarm import LossAlarm
 from gateway.features.alarms.restored_alarms import Group, Key, RestoredAlarms
 from gateway.features.alarms.system_faults import (
@@ -91,11 +92,18 @@ class SystemAlarms(Service[object]):
     def each_second(self) -> None:
         """Report the current faults to the engine."""
         now_ns, alarms = self._clock.monotonic_ns(), self._alarms()
-        if alarms is None or not has_system_alarms(self._site()):
+        if alarms is None or not has_loss_alarm(self._site()):
             return
-        if now_ns >= self._check_ns:
-            self._check(alarms, now_ns)
-        self._report_start(alarms)
+        if has_system_alarms(self._site()):
+            if now_ns >= self._check_ns:
+                self._check(alarms, now_ns)
+            self._report_start(alarms)
+        elif isinstance(alarms, ActiveFaults):  # a reload or restart may have disabled the others
+            gateway = self._site().name
+            for part in ("", restart_state.NAME, *(kind.value for kind in ComponentKind)):
+                if alarms.active_faults(gateway, part=part):
+                    alarms.report(gateway, [], part=part)
+            self._reported_start = None
         reported = alarms
         if self._losses is not None and implements(alarms, Alarms):
             self._losses.update(alarms, reported, self._site().name)

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from gateway.core.accounting import DataLoss, DataLosses, DropReason, ReceiverKind
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.errors import StorageError
+from gateway.core.errors import StorageError, StorageFull
 from gateway.core.formatting import rfc3339
 from gateway.core.service import Part, ServiceHealth
 from gateway.core.tasks import RunInThread
@@ -30,6 +30,7 @@ _log = logging.getLogger("gateway.losses")
 
 NAME: Final = "losses"
 REPEAT_NS: Final = 60 * NS_PER_S  # interval at which a continuing loss is logged and saved
+_UNAUDITED_MAX: Final = 100  # acknowledgements that wait for disk space; further ones are rejected
 _NAMED_LOSSES: Final = 3  # losses that the warning describes
 _Key: TypeAlias = tuple[ReceiverKind, str, DropReason]
 
@@ -44,14 +45,20 @@ class LossRegister(Part):
         *,
         clock: Clock,
         writing: Background,
+        auditing: Background,
         run_in_thread: RunInThread,
     ) -> None:
-        """Read the saved losses. Blocks. `writing` saves them, and `run_in_thread` writes the audit log."""
+        """Read the saved losses. Blocks.
+
+        `writing` saves them. `auditing` and `run_in_thread` use the thread of the audit log.
+        """
         self.acknowledged_by = ""  # who acknowledged last in this run
         self._file: Final = AtomicFile(filesystem, state / LOSSES)
         self._open_audit: Final = partial(Series, filesystem, state / "audit", "uplinks")
         self._clock: Final = clock
         self._writing: Final = writing
+        self._auditing: Final = auditing
+        self._unaudited: tuple[object, ...] = ()  # changed only by the thread of the audit log
         self._run_in_thread: Final = run_in_thread
         self._lock: Final = asyncio.Lock()
         self._unlogged: Final[Counter[_Key]] = Counter()
@@ -115,8 +122,9 @@ class LossRegister(Part):
     ) -> tuple[DataLoss, ...]:
         """Audit and remove the current losses, or those `shown` earlier, and return them.
 
-        Records that were dropped meanwhile remain.
-        Raises `StorageError` if the audit log cannot be written; nothing has changed then.
+        Records that were dropped meanwhile remain. On a full disk the audit record is written later, and
+        the losses stay in their file until then.
+        Raises `StorageError` if the audit log fails otherwise; nothing has changed then.
         """
         async with self._lock:
             seen = {
@@ -135,12 +143,7 @@ class LossRegister(Part):
                 "losses": msgspec.to_builtins(list(seen.values())),
                 "outcome": "done",
             }
-
-            def audit() -> None:
-                with closing(self._open_audit()) as series:
-                    series.write(line, sync=True)
-
-            await self._run_in_thread(audit)
+            await self._run_in_thread(partial(self._audit_or_defer, line))
             for key, loss in seen.items():
                 if (latest := self._losses.pop(key)) is not loss:
                     self._losses[key] = replace(
@@ -148,8 +151,27 @@ class LossRegister(Part):
                     )
             self.acknowledged_by, self._read_error, self._save_due_ns = by, "", 0
             self._save_if_due()
-            _log.info("data losses acknowledged", extra={"by": by})
+            _log.info("data losses acknowledged", extra={"by": by, "why": why})
             return tuple(seen.values())
+
+    def _audit_or_defer(self, line: object) -> None:
+        try:
+            self._audit(line)
+        except StorageFull:
+            if len(self._unaudited) >= _UNAUDITED_MAX:
+                raise
+            self._unaudited += (line,)
+
+    def _audit(self, *lines: object) -> None:
+        if self._unaudited or lines:
+            with closing(self._open_audit()) as series:
+                series.write(*self._unaudited, *lines, sync=True)
+            self._unaudited = ()
+
+    @property
+    def is_saved(self) -> bool:
+        """Whether all losses and acknowledgements are on disk."""
+        return not self._is_changed()
 
     def maintain(self) -> None:
         """Write the log lines and the file if they are due. Call it every second."""
@@ -167,6 +189,7 @@ class LossRegister(Part):
         self.maintain()
         if self._is_saving or self._is_changed():
             try:
+                self._audit()
                 self._write(self.current())
             except StorageError as error:
                 self._on_save_failed(error)
@@ -186,11 +209,17 @@ class LossRegister(Part):
 
     def _is_changed(self) -> bool:
         """Return whether the file is outdated. A damaged one stays while it is the only sign of a loss."""
+        if self._unaudited:
+            return True
         return self.current() != self._saved and (bool(self._losses) or not self._read_error)
 
     def _save_if_due(self) -> None:
         now_ns = self._clock.monotonic_ns()
         if self._is_saving or self._is_stopped or now_ns < self._save_due_ns or not self._is_changed():
+            return
+        if self._unaudited:
+            self._is_saving = True
+            self._auditing.submit(self._audit, done=self._on_audited, failed=self._on_save_failed)
             return
         # The pause grows with the age of the loss, so that the total of a short burst is saved soon.
         pause_ns = min(REPEAT_NS, max(NS_PER_S, now_ns - self._newest_ns))
@@ -201,6 +230,10 @@ class LossRegister(Part):
     def _write(self, losses: tuple[DataLoss, ...]) -> tuple[DataLoss, ...]:
         self._file.write(msgspec.json.encode(DataLosses(losses)))
         return losses
+
+    def _on_audited(self, _: None) -> None:
+        self._is_saving = False
+        self._save_if_due()
 
     def _on_saved(self, losses: tuple[DataLoss, ...]) -> None:
         self._saved, self._is_saving, self._is_failing = losses, False, False

@@ -133,25 +133,6 @@ def test_onset_during_the_disk_write_is_not_acknowledged(tmp_path: Path) -> None
     run(main())
 
 
-def test_events_are_queued_while_the_journal_is_blocked(tmp_path: Path) -> None:
-    site = compile_config(tmp_path)
-
-    async def main() -> None:
-        rig = await AlarmRig(FaultyFileSystem()).start(site)
-        rig.scan(level=95)
-        await rig.sent()
-        rig.rig.journal.blocked = True
-        assert await rig.service.acknowledge("tank/level:high", by="anna") == ""
-        assert await rig.service.comment("tank/level:high", "valve stuck", by="ben") == ""
-        assert [event["state"] for event in (await rig.sent())] == ["active"]
-        rig.rig.journal.blocked = False
-        await rig.seconds(1)
-        assert [event["state"] for event in (await rig.sent())] == ["active", "acknowledged", "acknowledged"]
-        assert ((await rig.sent())[-1]["comment"], (await rig.sent())[-1]["by"]) == ("valve stuck", "ben")
-
-    run(main())
-
-
 def test_device_faults_are_active_alarms_while_they_are_reported(tmp_path: Path) -> None:
     site = compile_config(tmp_path)
     assert site.plan(AlarmPlan) is not None

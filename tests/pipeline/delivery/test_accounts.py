@@ -35,6 +35,7 @@ publish: [{uplink: cloud, topic: "t/{tag}", where: {hall: north}, buffer: {}}]
 SITE = DEVICE + UPLINK
 MOVED = SITE.replace("attributes: {hall: north}", "attributes: {hall: south}")
 ALARMS = "alarms: {own: true}\n"
+TAG_ALARM = "      c: {type: float, write: {min: 0, max: 9}, alarm: {high: 5}}\n"
 TERMS = ("delivered", "waiting", "set_aside", "dropped")
 
 
@@ -96,8 +97,8 @@ class Site(Machine):
         return b"data lost" in (await self.request("GET", "/v1/alarms")).body
 
     async def lose_backlog(self, more=""):
-        await self.begin(SITE + more)
-        await self.change(MOVED + more)
+        await self.begin(SITE.replace("\nlinks:", f"\n{more}links:"))
+        await self.change(MOVED.replace("\nlinks:", f"\n{more}links:"))
         await self.connect()
 
 
@@ -173,7 +174,7 @@ def test_a_loss_is_logged_once_and_warns_until_it_is_acknowledged(play):
     play(story)
 
 
-def test_a_full_disk_delays_saving_a_loss_and_prevents_an_unaudited_acknowledgement(play):
+def test_a_full_disk_delays_saving_a_loss(play):
     async def story(site):
         await site.begin(SITE)
         await site.change(MOVED)
@@ -181,7 +182,6 @@ def test_a_full_disk_delays_saving_a_loss_and_prevents_an_unaudited_acknowledgem
         site.disk.fill()
         await site.connect()
         losses = await site.losses()
-        assert (await site.request("POST", "/v1/losses/acknowledge")).status == 503
         site.disk.free()
         await site.restart()
         assert await site.losses() == losses != {}
@@ -189,12 +189,54 @@ def test_a_full_disk_delays_saving_a_loss_and_prevents_an_unaudited_acknowledgem
     play(story)
 
 
+@pytest.mark.parametrize("is_freed", [True, False])
+def test_an_acknowledgement_on_a_full_disk_lasts_once_it_is_audited(play, tmp_path, is_freed):
+    async def story(site):
+        await site.lose_backlog(ALARMS)
+        site.disk.fill()
+        assert (await site.request("POST", "/v1/losses/acknowledge?why=noted")).status == 200
+        await asyncio.sleep(5)
+        assert not await site.losses()
+        if is_freed:
+            site.disk.free()
+            assert not await site.has_alarm()
+        await site.restart()
+        assert bool(await site.losses()) == await site.has_alarm() != is_freed
+        assert sum(path.read_text().count("noted") for path in tmp_path.rglob("uplinks-*.jsonl")) == is_freed
+        site.disk.free()
+
+    play(story)
+
+
+def test_the_alarm_can_be_disabled(play):
+    async def story(site):
+        await site.lose_backlog("alarms: {own: false}\n")
+        assert await site.losses()
+        assert not await site.has_alarm()
+
+    play(story)
+
+
+def test_without_an_alarm_list_only_an_acknowledgement_of_the_current_loss_counts(play):
+    async def story(site):
+        await site.lose_backlog()
+        [alarm] = (await site.get("/v1/alarms"))["alarms"]
+        acknowledge = "do=acknowledge&name=g&sequence="
+        for query in "do=out-of-service&name=*", "do=acknowledge&name=d", f"{acknowledge}1":
+            assert (await site.request("PUT", f"/v1/alarms?{query}")).status == 409
+        assert (await site.request("PUT", f"/v1/alarms?{acknowledge}{alarm['sequence']}")).status == 200
+        assert (await site.request("GET", "/v1/alarms")).status == 404
+
+    play(story)
+
+
+@pytest.mark.parametrize("more", ["", ALARMS, TAG_ALARM], ids=["defaults", "system alarms", "tag alarm"])
 @pytest.mark.parametrize(
     "request_line", ["POST /v1/losses/acknowledge", "PUT /v1/alarms?name=g:data%20lost&do=acknowledge"]
 )
-def test_one_acknowledgement_ends_the_alarm_and_the_warning(play, request_line):
+def test_one_acknowledgement_ends_the_alarm_and_the_warning(play, request_line, more):
     async def story(site):
-        await site.lose_backlog(ALARMS)
+        await site.lose_backlog(more)
         await site.restart()
         await asyncio.sleep(70)
         assert await site.has_alarm()

@@ -1,0 +1,119 @@
+"""Empty files that tell the next run what may have been published without being saved.
+
+Their names carry the information, because a full disk can usually still create an empty file.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote, unquote
+
+from msgspec.structs import replace
+
+from gateway.core.alarms import AlarmPriority, AlarmState
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_directory import UNSAVED_ALARMS
+from gateway.features.alarms.reported import SavedFault
+from gateway.features.alarms.storage import SavedAlarms
+
+_log = logging.getLogger("gateway.alarms")
+
+_NAME_BYTES: Final = 255
+_TEXT: Final = "raised before the restart, while the alarm list could not be saved"
+
+
+class RunMarks:
+    """A mark for a run that publishes alarms, and one for each unsaved fault. Methods block."""
+
+    def __init__(self, filesystem: FileSystem, state: Path) -> None:
+        self._filesystem: Final = filesystem
+        self._directory: Final = state / UNSAVED_ALARMS
+        self._is_failing = False
+        self._names: frozenset[str] = frozenset()
+        self.was_interrupted = False  # an earlier run ended without a final save
+        try:
+            self._names = frozenset(filesystem.listdir(self._directory))
+            self.was_interrupted = bool(self._names)
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            self.was_interrupted = True
+            self._log_once(error)
+
+    def complete(self, saved: SavedAlarms) -> SavedAlarms:
+        """Return the saved list with the sequence number and the faults of the marks."""
+        sequence, faults = saved.sequence, list(saved.faults)
+        states = {state.name: state for state in saved.alarms}
+        for name in sorted(self._names):
+            match [unquote(field) for field in name.split(",")]:
+                case ["run", first] if first.isdecimal():
+                    sequence = max(sequence, int(first))
+                case ["fault", source, condition, part, priority, onset] if (
+                    priority in AlarmPriority.__members__ and onset.isdecimal()
+                ):
+                    state = AlarmState(
+                        source=source,
+                        condition=condition,
+                        priority=AlarmPriority[priority],
+                        text=_TEXT,
+                        is_active=True,
+                        is_acknowledged=False,
+                        is_confirmed=False,
+                        onset_ns=int(onset),
+                        changed_ns=int(onset),
+                    )
+                    if (known := states.get(state.name)) is None:
+                        faults.append(SavedFault(state.name, part))
+                    if known is None or (
+                        known.onset_ns != state.onset_ns and not known.is_silenced_by_operator
+                    ):
+                        states[state.name] = state
+        return replace(saved, sequence=sequence, alarms=tuple(states.values()), faults=tuple(faults))
+
+    def write(self, first_sequence: int | None, unsaved: SavedAlarms | None = None) -> None:
+        """Replace the marks. `first_sequence` is None if this run publishes nothing more."""
+        names = set() if first_sequence is None else {f"run,{first_sequence}"}
+        if unsaved is not None:
+            names.update(name for name in _fault_names(unsaved) if len(name) <= _NAME_BYTES)
+        if names == self._names:
+            return
+        filesystem, directory = self._filesystem, self._directory
+        try:
+            filesystem.make_directory(directory)
+            present = set(filesystem.listdir(directory))
+            for name in sorted(names - present, reverse=True):
+                filesystem.create(directory / name).close()
+            filesystem.sync_directory(directory)
+            for name in sorted(present - names):
+                filesystem.unlink(directory / name)
+            if present - names:
+                filesystem.sync_directory(directory)
+        except OSError as error:
+            self._log_once(error)
+        else:
+            self._names, self._is_failing = frozenset(names), False
+
+    def _log_once(self, error: OSError) -> None:
+        if not self._is_failing:
+            self._is_failing = True
+            _log.warning(
+                "cannot track unsaved alarms: after a crash, receivers may keep an outdated state",
+                extra={"directory": str(self._directory), "reason": str(error)},
+            )
+
+
+def _fault_names(saved: SavedAlarms) -> Iterable[str]:
+    parts = {fault.name: fault.part for fault in saved.faults}
+    for state in saved.alarms:
+        if state.name in parts and state.is_active:
+            fields = (
+                state.source,
+                state.condition,
+                parts[state.name],
+                state.priority.name,
+                str(state.onset_ns),
+            )
+            yield ",".join(["fault", *(quote(field, safe="", errors="replace") for field in fields)])

@@ -1,0 +1,116 @@
+"""Alarms are published without waiting for the disk, and receivers are corrected after a crash."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from pathlib import Path
+
+import pytest
+
+from gateway.features.alarms.events import WAITING_MAX
+from tests.disk.faulty import FaultyFileSystem
+from tests.features.alarms.alarm_rig import AlarmRig, compile_config
+from tests.simulation.gateway.machine import Machine
+from tests.simulation.gateway.peers.broker import BrokerConnection
+from tests.virtual_time import run
+
+HIGH = "tank/level:high"
+SITE = """
+version: 1
+gateway: {name: g}
+devices: {plc: {host: "127.0.0.1:502", unit: 1, tags: {c: {at: "hr:0", type: int16}}}}
+uplinks: {cloud: {kind: mqtt, url: "mqtt://127.0.0.1:1883"}}
+publish: [{uplink: cloud, topic: t, report: {heartbeat: 2s}}]
+alarms: {publish: [{uplink: cloud, topic: alarm}]}
+"""
+
+
+async def states(rig: AlarmRig, name: str = HIGH) -> list[str]:
+    return [event["state"] for event in await rig.sent() if event["name"] == name]
+
+
+@pytest.mark.parametrize(("level", "state"), [(50, "normal"), (95, "active")])
+def test_after_a_crash_each_state_is_published_once_it_is_known(
+    tmp_path: Path, level: int, state: str
+) -> None:
+    site = compile_config(tmp_path)
+
+    async def main() -> None:
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
+        rig.scan(level=95)
+        [raised] = await rig.sent()
+        disk = rig.disk.after_crash(0)
+        rig = await AlarmRig(disk).start(site)
+        await rig.seconds(3)
+        assert await states(rig) == await states(rig, "tank:silent") == []
+        await rig.service.stop()
+
+        rig = await AlarmRig(disk).start(site)
+        rig.scan(level=level)
+        await rig.seconds(3)
+        assert (await states(rig), await states(rig, "tank:silent")) == ([state], ["normal"])
+        assert all(event["sequence"] > raised["sequence"] for event in await rig.sent())
+        await rig.service.stop()
+
+        rig = await AlarmRig(disk).start(site)
+        rig.scan(level=level)
+        await rig.seconds(3)
+        assert all(event["active"] for event in await rig.sent())
+
+    run(main())
+
+
+def test_a_blocked_journal_delays_changes_only_beyond_the_limit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def main() -> None:
+        rig = await AlarmRig(FaultyFileSystem()).start(compile_config(tmp_path))
+        with monkeypatch.context() as patch:
+            patch.setattr(rig.rig.journal, "is_blocked", lambda: True)
+            for _ in range(WAITING_MAX // 2 + 5):
+                rig.scan(level=95)
+                rig.scan(level=50)
+                await asyncio.sleep(0)
+            assert len(await states(rig)) == WAITING_MAX
+        await rig.seconds(1)
+        assert await states(rig) == ["active", "cleared"] * (WAITING_MAX // 2 + 5)
+
+    run(main())
+
+
+def test_the_alarm_about_a_full_disk_is_published_and_clears_after_a_power_cut(tmp_path: Path) -> None:
+    received = []
+
+    def accept(topic, payload):
+        if topic == "alarm" and (alarm := json.loads(payload))["name"] == "g:disk":
+            received.append((alarm["sequence"], alarm["state"]))
+        return True
+
+    async def serve(reader, writer):
+        broker = BrokerConnection(writer, accept)
+        with contextlib.suppress(OSError, EOFError), contextlib.closing(writer):
+            while True:
+                await broker.serve_packet(reader)
+
+    async def main() -> None:
+        machine = Machine(1, tmp_path)
+        await asyncio.start_server(serve, "127.0.0.1", 1883)
+        machine.configure(SITE)
+        await machine.start()
+        try:
+            await asyncio.sleep(5)
+            machine.disk.fill()
+            await asyncio.sleep(60)
+            assert [state for _, state in received] == ["active"]
+            await machine.power_cut()
+            machine.disk.free()
+            machine.boot()
+            await machine.start()
+            await asyncio.sleep(60)
+            assert max(received)[1] == "cleared"
+        finally:
+            await machine.stop()
+
+    run(main())
