@@ -27,6 +27,8 @@ from gateway.pipeline.journal.query_cache import LastValues, QueryCache
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
 LOOK_BACK_BYTES_MAX: Final = 64 << 20  # limit of the search for initial values; beyond it they are unknown
+# If a run ends this long after the next one starts, the time of its end is not credible.
+_OVERLAP_NS: Final = 3_600_000_000_000
 
 Item: TypeAlias = list[Sample] | Gap
 
@@ -299,9 +301,15 @@ def segments_for_range(
 
 
 def run_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:
-    """Return the last known time of the run that recorded a sample."""
+    """Return the last time at which a sample is known to hold, which is usually the end of its run."""
     run = runs.get(sample.key[0])
-    return sample.time_ns if run is None else run.last_ns
+    if run is None:
+        return sample.time_ns
+    later = (other for other in runs.values() if other.epoch > run.epoch)
+    following = runs.get(run.epoch + 1) or next(later, None)
+    if following is not None and sample.time_ns < following.first_ns < run.last_ns - _OVERLAP_NS:
+        return sample.time_ns  # holding it would cover the time in which the gateway was off
+    return run.last_ns
 
 
 def _part_order(part: Part) -> tuple[int, int]:
