@@ -46,6 +46,7 @@ HELD: Final = Bound(
 class _BufferedResponse(msgspec.Struct, frozen=True, eq=False):
     remote: Device
     received: Received | QualityMark
+    arrived_ns: int  # monotonic
 
 
 class JournalWriter:
@@ -94,7 +95,7 @@ class JournalWriter:
         for item in received:
             if isinstance(item, Received) and item.unsolicited and item.number:
                 self._unwritten[remote] = item.number
-        if not self._held.add([_BufferedResponse(remote, item) for item in received], now_ns):
+        if not self._held.add([_BufferedResponse(remote, item, now_ns) for item in received], now_ns):
             self._pause(now_ns)  # all values are polled again on resume
 
     def discard_unconfirmed(self, remote: Device, event: AcknowledgementDue, now_ns: int) -> None:
@@ -137,7 +138,7 @@ class JournalWriter:
             self._held.schedule_storage_check(now_ns)
             return
         for held in self._held.take():
-            self._put(held.remote, [held.received], now_ns)
+            self._put(held.remote, [held.received], held.arrived_ns, now_ns - held.arrived_ns)
         if since_ns is not None:
             self._paused_ns = None
             self._report_caught_up()
@@ -146,11 +147,13 @@ class JournalWriter:
 
     # --- helpers --------------------------------------------------------------------------------------------
 
-    def _put(self, remote: Device, received: Sequence[Received | QualityMark], now_ns: int) -> None:
-        intake, received_ns = remote.intake, self._clock.wall_ns()
+    def _put(
+        self, remote: Device, received: Sequence[Received | QualityMark], arrived_ns: int, held_ns: int = 0
+    ) -> None:
+        intake, received_ns = remote.intake, self._clock.wall_ns() - held_ns
         for item in received:
             if isinstance(item, QualityMark):
-                intake.mark(item, received_ns=received_ns, monotonic_ns=now_ns)
+                intake.mark(item, received_ns=received_ns, monotonic_ns=arrived_ns)
                 continue
             has_time = not item.indications & Indications.NEED_TIME
             task = item.token if isinstance(item.token, Task) else None
@@ -163,12 +166,12 @@ class JournalWriter:
                     cause=cause,
                     has_time=has_time,
                     received_ns=received_ns,
-                    monotonic_ns=now_ns,
+                    monotonic_ns=arrived_ns,
                     dated_from_ns=remote.report.dated_from_ns,
                 )
         receipts = [
             self._sink.put(batch)
-            for batch in intake.gathered.batches(received_ns=received_ns, monotonic_ns=now_ns)
+            for batch in intake.gathered.batches(received_ns=received_ns, monotonic_ns=arrived_ns)
         ]
         numbers = [item.number for item in received if isinstance(item, Received) and item.number]
         if self._unwritten.get(remote) in numbers:

@@ -6,6 +6,8 @@ the gateway could.
 
 from __future__ import annotations
 
+from itertools import groupby
+from operator import itemgetter
 from typing import Final
 
 from drivers.iec104.connection import Connection
@@ -32,11 +34,13 @@ class JournalWriter:
         self._sink: Final = sink
         self._clock: Final = clock
         self._waits_for_disk: Final = waits_for_disk
-        self._held: Final[HeldBack[Received]] = HeldBack(link, sink, most=UNACKNOWLEDGED_MAX)
+        # each frame with the monotonic time of its arrival
+        self._held: Final[HeldBack[tuple[int, Received]]] = HeldBack(link, sink, most=UNACKNOWLEDGED_MAX)
         self._previous_uncommitted: CommitAcknowledger[int] | None = (
             None  # uncommitted frames of a closed connection
         )
         self._accepted: list[Received] = []  # acknowledged on receipt, to be written at `_put_ns`
+        self._accepted_ns = 0  # when the last of them arrived
         self._put_ns = 0
 
     def __len__(self) -> int:
@@ -72,13 +76,14 @@ class JournalWriter:
     def submit(self, connection: Connection, received: list[Received], now_ns: int) -> None:
         """Write or buffer the received frames, in order."""
         if self._held.must_wait():
-            self._held.add(received, now_ns)
+            self._held.add([(now_ns, frame) for frame in received], now_ns)
         elif self._waits_for_disk:
             self._put(connection, received, now_ns)
         else:
             connection.uncommitted.enter(received[-1].number, ())
             connection.endpoint.flush()  # let the station continue while these frames are written
             self._accepted += received
+            self._accepted_ns = now_ns
             if now_ns >= self._put_ns:
                 self.put_accepted(now_ns)
 
@@ -114,7 +119,8 @@ class JournalWriter:
         elif self._accepted:
             accepted, self._accepted = self._accepted, []
             self._put_ns = now_ns + GATHER_NS
-            self._reports.handle(accepted, self._clock.wall_ns(), now_ns)
+            held_ns = now_ns - self._accepted_ns
+            self._reports.handle(accepted, self._clock.wall_ns() - held_ns, now_ns, held_ns)
 
     def on_deadline(self, connection: Connection | None, now_ns: int) -> None:
         """Write the buffered frames and resume data transfer if storage accepts values again.
@@ -129,8 +135,8 @@ class JournalWriter:
             self._held.schedule_storage_check(now_ns)
             return
         self.put_accepted(now_ns)  # these frames arrived first
-        if buffered := self._held.take():
-            self._put(connection, buffered, now_ns)
+        for arrived_ns, frames in groupby(self._held.take(), key=itemgetter(0)):
+            self._put(connection, [frame for _, frame in frames], now_ns, now_ns - arrived_ns)
         if connection.session.state is State.STOPPED:
             connection.session.start()
             connection.endpoint.wake()
@@ -143,10 +149,10 @@ class JournalWriter:
             self._previous_uncommitted = None
         return self._previous_uncommitted is None and not self._sink.is_blocked()
 
-    def _put(self, connection: Connection, received: list[Received], now_ns: int) -> None:
+    def _put(self, connection: Connection, received: list[Received], now_ns: int, held_ns: int = 0) -> None:
         """Write frames to the journal and acknowledge them, after the commit if `waits_for_disk` is set."""
         number, uncommitted = received[-1].number, connection.uncommitted
-        receipts = self._reports.handle(received, self._clock.wall_ns(), now_ns)
+        receipts = self._reports.handle(received, self._clock.wall_ns() - held_ns, now_ns, held_ns)
         uncommitted.enter(number, receipts if self._waits_for_disk else ())
         if len(uncommitted) and number - connection.last_committed >= connection.session.settings.w:
             self._sink.commit_soon()  # the station sends nothing more until it gets an acknowledgement

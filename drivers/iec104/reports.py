@@ -33,7 +33,10 @@ class Reports:
         self._sink: Final = sink
         self._not_understood: Final = log
 
-    def handle(self, reports: list[Received], received_ns: int, now_ns: int) -> list[Receipt]:
+    def handle(
+        self, reports: list[Received], received_ns: int, now_ns: int, held_ns: int = 0
+    ) -> list[Receipt]:
+        """Write reports that arrived `held_ns` ago, at the wall-clock time `received_ns`."""
         touched: dict[Device, None] = {}
         for event in reports:
             asdu = event.asdu
@@ -50,15 +53,20 @@ class Reports:
                 station.handle_response(asdu, now_ns)
                 touched[station] = None
                 self.deadlines_changed = True
-        return self.put(touched, received_ns, now_ns)
+        return self.put(touched, received_ns, now_ns, held_ns)
 
-    def put(self, stations: Iterable[Device], received_ns: int, now_ns: int) -> list[Receipt]:
+    def put(
+        self, stations: Iterable[Device], received_ns: int, now_ns: int, held_ns: int = 0
+    ) -> list[Receipt]:
         """Write the pending values and quality changes of `stations` to the sink, and return the receipts."""
         receipts: list[Receipt] = []
         for station in stations:
             self.deadlines_changed |= station.schedule_unmapped_log(now_ns) | station.watch_periodic(now_ns)
             batches = station.intake.gathered.batches(received_ns=received_ns, monotonic_ns=now_ns)
-            receipts += [self._sink.put(batch) for batch in batches]
+            for batch in batches:
+                if held_ns:
+                    batch.monotonic_ns = min(batch.monotonic_ns, now_ns - held_ns)
+                receipts.append(self._sink.put(batch))
         return receipts
 
     def _handle_undecodable(

@@ -66,6 +66,7 @@ class Batch(msgspec.Struct, kw_only=True, gc=False):
     read_ns: tuple[int, ...] | None = None  # when each point of the layout was last received
     is_late: bool = False  # `Cause.HISTORY`, but new events: alarms and calculated tags must see them
     is_retained: bool = False  # a stored copy, which confirms nothing: it never gets the time of its arrival
+    is_repeated: bool = False  # earlier values with a new quality: windows do not count them as readings
 
     def time_ns(self, source_ns: Times = None) -> int:
         """Return the time of a value whose source time is `source_ns`. Every encoder gets its times here.

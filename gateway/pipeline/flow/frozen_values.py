@@ -14,7 +14,7 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.batch_rows import item_at
+from gateway.pipeline.flow.batch_rows import columns_of, item_at
 from gateway.pipeline.flow.image import STALE_GRACE_NS
 
 CATCH_UP_NS: Final = 10_000_000_000  # time for drivers to pass on their backlog, or to report a lost device
@@ -56,6 +56,7 @@ class QualityChange(NamedTuple):
             cause=Cause.INTEGRITY,
             received_ns=wall_ns,
             monotonic_ns=monotonic_ns,
+            is_repeated=True,
         )
 
 
@@ -64,6 +65,7 @@ class FrozenValues:
 
     def __init__(self) -> None:
         self.paused_ns: int | None = None  # start of the current pause; the hub clears it
+        self.is_active = False  # from the first marks of a pause until the values are restored
         self._resumed_ns: int | None = None
         self._marked_at: tuple[int, int] | None = None  # wall-clock and monotonic time of the latest marks
         self._originals: dict[Layout, dict[int, tuple[Quality, int]]] = {}  # quality and time of arrival
@@ -82,6 +84,8 @@ class FrozenValues:
         if now_ns - self.paused_ns < STALE_GRACE_NS:
             return
         self._resumed_ns = None
+        if not self.is_active:
+            self.is_active, self._marked_at = True, (wall_ns, now_ns)
         for snapshot in snapshots:
             layout = snapshot.layout
             if self._checked.get(layout) == snapshot.change:
@@ -97,6 +101,21 @@ class FrozenValues:
                 self._marked_at = wall_ns, now_ns
                 self._originals.setdefault(layout, {}).update(originals)
                 yield QualityChange(snapshot, {at: as_stale(old) for at, (old, _) in originals.items()})
+
+    def mark_held(self, snapshot: Snapshot, batch: Batch, now_ns: int) -> list[Batch]:
+        """Return the updates of the image for a batch that waited in its driver during the pause.
+
+        Its values were good when they arrived, but the device may have replaced them since.
+        """
+        if self._marked_at is None or batch.monotonic_ns >= max(self._marked_at[1], now_ns - STALE_GRACE_NS):
+            return []
+        view, qualities = snapshot.view(), {}
+        for column in columns_of(batch):
+            if not (quality := item_at(view.quality, column)) & _EXEMPT:
+                arrived_ns = item_at(view.monotonic_ns, column)
+                self._originals.setdefault(batch.layout, {})[column] = quality, arrived_ns
+                qualities[column] = as_stale(quality)
+        return QualityChange(snapshot, qualities).for_image() if qualities else []
 
     def unread(self, snapshots: Iterable[Snapshot], now_ns: int) -> Iterator[QualityChange]:
         """Yield the points that the pause keeps from their first reading, once. Call it after `mark`.
@@ -138,4 +157,4 @@ class FrozenValues:
                     qualities[column] = quality
             if qualities:
                 yield QualityChange(snapshot, qualities)
-        self._marked_at, self._originals, self._checked = None, {}, {}
+        self.is_active, self._marked_at, self._originals, self._checked = False, None, {}, {}

@@ -469,6 +469,8 @@ class Hub:
                 receipts.extend([self.put(derived) for derived in self._windows.after(batch)])
             return joint_receipt(receipts)
         self.image.update(batch)
+        if self._frozen.is_active:
+            self._mark_held(batch)
         counters = self.counters
         counters.batches += 1
         counters.values += len(batch.values)
@@ -559,6 +561,14 @@ class Hub:
             self._mark_time(batch)
             self._dispatch(batch)
 
+    def _mark_held(self, batch: Batch) -> None:
+        layout = batch.layout
+        if not (layout.is_of_spans or layout in self.supplied or self.staleness.covers(layout)):
+            for part in self._frozen.mark_held(
+                self.image.snapshot(layout), batch, self._clock.monotonic_ns()
+            ):
+                self.image.update(part)
+
     def _unpolled(self) -> Iterator[Snapshot]:
         """Return the current values without an age limit."""
         return (snapshot for snapshot in self._current() if not self.staleness.covers(snapshot.layout))
@@ -586,6 +596,7 @@ class Hub:
         self._report(batch)
         if self._virtual is not None:
             for derived in self._virtual.requalify(batch, wall_ns, now_ns):
+                derived.is_repeated = True
                 self.put(derived)
 
     def _mark_time(self, batch: Batch) -> None:

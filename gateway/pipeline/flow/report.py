@@ -339,7 +339,7 @@ class Reporter:
                 return None
             columns = tuple([columns[row] for row in rows])
         events = slice_batch(batch, columns=columns, rows=rows)
-        events.is_retained = batch.is_retained
+        events.is_retained, events.is_repeated = batch.is_retained, batch.is_repeated
         if self._latest is not None:
             if batch.cause is not Cause.HISTORY:
                 self._merge_events(batch, columns, rows, self._latest)

@@ -120,6 +120,7 @@ class StoredBatch(msgspec.Struct, array_like=True, gc=False):
     missing: int | tuple[int, ...] = 0  # omitted when it is 0
     is_history: bool = False  # omitted when false; older versions read such a batch as an interrogation
     copied: bool | tuple[int, ...] = False  # the columns that the history has from another stream; True: all
+    is_repeated: bool = False  # omitted when false
 
     @property
     def effective_cause(self) -> Cause:
@@ -259,6 +260,8 @@ def encode_batch(batch: Batch, layout_id: bytes, copied: frozenset[int] | None =
         columns = batch.columns or range(len(values))
         is_whole = len(copied) == len(batch.layout) or copied.issuperset(columns)
         rest = (batch.missing, is_history, is_whole or sorted(copied.intersection(columns)))
+    if batch.is_repeated:
+        rest = (batch.missing, is_history, rest[2] if copied else False, True)
     while True:
         row = (
             values,
@@ -300,6 +303,7 @@ def to_batch(stored: StoredBatch, entry: Entry, layout: Layout) -> Batch:
         time_quality=stored.time_quality,
         native=stored.native,
         missing=stored.missing,
+        is_repeated=stored.is_repeated,
         epoch=entry.position[0],
         seq=entry.position[1],
     )
@@ -380,6 +384,7 @@ def _with_rows(stored: StoredBatch, rows: list[int], missing: int | tuple[int, .
         missing=missing,
         is_history=stored.is_history,
         copied=stored.copied,
+        is_repeated=stored.is_repeated,
     )
 
 

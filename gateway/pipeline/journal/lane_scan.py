@@ -320,6 +320,7 @@ def samples(batch: Batch, pick: SelectedColumns) -> list[Sample]:
                 time_quality=time_quality[row] if isinstance(time_quality, tuple) else time_quality,
                 missing=missing[row] if isinstance(missing, tuple) else missing,
                 is_stored=batch.cause is Cause.HISTORY,
+                is_repeated=batch.is_repeated,
             )
         )
     return picked

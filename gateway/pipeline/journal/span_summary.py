@@ -13,6 +13,7 @@ from gateway.core.point import Value
 from gateway.core.quality import COMM_LOST, NOT_YET_READ, STALE, Quality, is_good, of_value
 from gateway.core.samples import Sample
 from gateway.core.time_functions import Function, State, Times, join_states
+from gateway.core.wide_sum import LARGE, large_quotient
 
 
 def is_outage(quality: Quality) -> bool:
@@ -69,8 +70,8 @@ class Summary:
     """The standard aggregates, and the states of further functions."""
 
     __slots__ = (
-        "_area", "_area_error", "count", "first", "functions", "good_ns", "held", "last", "maximum",
-        "minimum", "not_good", "number_ns", "states",
+        "_area", "_area_error", "_large_area", "count", "first", "functions", "good_ns", "held", "last",
+        "maximum", "minimum", "not_good", "number_ns", "states",
     )  # fmt: skip
 
     def __init__(self, functions: Sequence[Function]) -> None:
@@ -79,6 +80,7 @@ class Summary:
         self.good_ns = self.number_ns = 0  # time covered by good values, and by good numeric values
         # With its rounding error, the sum is the same however the terms are grouped.
         self._area = self._area_error = 0.0
+        self._large_area = 0  # the terms that could overflow a float; a `Run` has none
         self.minimum: float | None = None
         self.maximum: float | None = None
         self.first: Value = None  # first good recorded value
@@ -86,10 +88,10 @@ class Summary:
         self.held: Value = None  # the first good value in effect during the span
         self.states: list[State] = [None] * len(functions)
 
-    @property
-    def area(self) -> float:
-        """The sum of value times nanoseconds."""
-        return self._area + self._area_error if math.isfinite(self._area) else self._area
+    def area_per(self, length_ns: int) -> float:
+        """Return the sum of value times nanoseconds, divided by `length_ns`."""
+        quotient = (self._area + self._area_error) / length_ns if math.isfinite(self._area) else self._area
+        return quotient + large_quotient(self._large_area, length_ns) if self._large_area else quotient
 
     def record(self, sample: Sample, *, is_late: bool) -> None:
         """Add a value whose time is in the span. A late one is older than a value that was added before."""
@@ -103,7 +105,7 @@ class Summary:
         self.count += 1
         number = to_number(sample.value)
         self._extend(number)
-        if self.functions:
+        if self.functions and not sample.is_repeated:
             self._fold(sample.value, number, sample.time_ns, is_late=is_late)
 
     # for subclasses that interpolate
@@ -120,7 +122,10 @@ class Summary:
         number = to_number(sample.value)
         if number is not None:
             self.number_ns += end_ns - start_ns
-            self._add_area(float(number * (end_ns - start_ns)), 0.0)
+            if LARGE <= abs(number) < math.inf:
+                self._large_area += int(number) * (end_ns - start_ns)
+            else:
+                self._add_area(float(number * (end_ns - start_ns)), 0.0)
             self._extend(number)
         if self.functions:
             self._fold(sample.value, number, start_ns, held_ns=end_ns - start_ns)
@@ -187,6 +192,7 @@ class Summary:
         self.good_ns += later.good_ns
         self.number_ns += later.number_ns
         self._add_area(later._area, later._area_error)
+        self._large_area += later._large_area
         self._extend(later.minimum)
         self._extend(later.maximum)
         self.states = [

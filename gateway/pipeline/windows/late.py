@@ -427,4 +427,5 @@ def _sample(batch: Batch, row: int, column: int) -> Sample:
         quality=quality[row] if isinstance(quality, tuple) else quality,
         time_quality=0,
         is_stored=is_device_time,
+        is_repeated=batch.is_repeated,
     )

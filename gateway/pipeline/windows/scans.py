@@ -241,7 +241,9 @@ class Source:
                 outages.record_value(column, happened_ns, quality, previous_ns=latest_ns)
             self._newest_ns[column] = happened_ns
             is_new = all(tag.begins_ns <= happened_ns for tag in self.columns[column])
-            if not is_new:  # the spans of some tags start after the event
+            if batch.is_repeated:
+                is_new = False
+            elif not is_new:  # the spans of some tags start after the event
                 self._advance(happened_ns)
                 self._count(column, value, quality, happened_ns, is_late=False)
             self._append(happened_ns, column, value, quality, is_new=is_new)

@@ -487,3 +487,21 @@ def test_read_now_reconnects_a_down_link_immediately() -> None:
         assert rig.shown.points["rtu/breaker"] == (True, "good")
 
     run_driver(site(), script, far=with_values)
+
+
+def test_a_value_that_waits_for_storage_keeps_the_time_of_its_arrival() -> None:
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(1)
+        rig.shown.blocked = True
+        rig.station.event(7, point=2)
+        await asyncio.sleep(6)
+        rig.shown.blocked = False
+        released_s = asyncio.get_running_loop().time()
+        await asyncio.sleep(1)
+        rig.station.event(8, point=2)
+        await asyncio.sleep(6)
+        held, live = (next(batch for batch in rig.shown.batches if value in batch.values) for value in (7, 8))
+        assert held.monotonic_ns < (released_s - 1) * 1e9
+        assert held.received_ns - held.monotonic_ns == live.received_ns - live.monotonic_ns
+
+    run_driver(site(), script, shown=RecordingSink())

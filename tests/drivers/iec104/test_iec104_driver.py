@@ -458,3 +458,21 @@ def test_read_now_interrogates_immediately() -> None:
         assert rig.shown.points["rtu/voltage"] == (230.5, "good")
 
     driven(site(), script, station=with_values)
+
+
+def test_a_value_that_waits_for_storage_keeps_the_time_of_its_arrival() -> None:
+    async def script(rig: Rig) -> None:
+        await wait_until_started(rig)
+        rig.shown.blocked = True
+        rig.station.peer.send(voltage(7.0))
+        await asyncio.sleep(6)
+        rig.shown.blocked = False
+        released_s = asyncio.get_running_loop().time()
+        await asyncio.sleep(1)
+        rig.station.peer.send(voltage(8.0))
+        await asyncio.sleep(6)
+        held, live = (next(batch for batch in rig.shown.batches if value in batch.values) for value in (7, 8))
+        assert held.monotonic_ns < (released_s - 1) * 1e9
+        assert held.received_ns - held.monotonic_ns == live.received_ns - live.monotonic_ns
+
+    driven(site(), script)

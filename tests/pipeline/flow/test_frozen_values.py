@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core import quality as q
-from gateway.core.batch import Cause, Kind
+from gateway.core.batch import Batch, Cause, Kind
 from gateway.pipeline.flow.overrides import mark_substituted
 from gateway.pipeline.flow.report import ReportPolicy
 from gateway.pipeline.flow.staleness import Staleness
@@ -122,3 +122,35 @@ def test_calculated_tags_follow_their_inputs_and_count_nothing_twice(tmp_path: P
     wait(plant, 20)
     assert list(map(plant.current, names)) == [(10, q.GOOD), (5, q.GOOD), (15, q.GOOD)]
     assert plant.current("hall/peak") == (5, q.UNCERTAIN | q.PARTIAL)
+
+
+@pytest.mark.parametrize("keys", ["every: 5m", "every: 5m, late: 1m"])
+@pytest.mark.parametrize("argument", ["pump-1/u", "2 * pump-1/u"])
+def test_a_window_does_not_count_a_restored_value_again(tmp_path: Path, argument: str, keys: str) -> None:
+    plant = Plant(tmp_path, f"readings: {{expr: count({argument}), {keys}}}", site=STATION)
+    assert plant.compiled.windows is not None
+    now_ns = plant.clock.now_ns
+    plant.hub.set_windows(TimeWindows(plant.compiled.windows, wall_ns=now_ns, monotonic_ns=now_ns))
+    wait(plant, 301 - now_ns // S % 300)
+    plant.read("pump-1", 5, columns=(0,), kind=Kind.EVENT, cause=Cause.EVENT)
+    wait(plant, 20)
+    pause(plant, 30)
+    wait(plant, 260)
+    assert plant.current("hall/readings") == (1, q.UNCERTAIN | q.PARTIAL)
+
+
+def test_a_value_that_waited_in_its_driver_is_recorded_as_good_but_is_not_current() -> None:
+    site = station()
+    held = Batch(
+        layout=site.layout,
+        values=(7,),
+        columns=(0,),
+        kind=Kind.EVENT,
+        received_ns=site.now,
+        monotonic_ns=site.rig.clock.monotonic_ns(),
+    )
+    pause(site.rig, 60)
+    site.hub.put(held)
+    assert (held.quality, site.current()) == (q.GOOD, (7, STALE))
+    site.wait(11)
+    assert site.current() == site.latest_in_history() == (7, q.GOOD)

@@ -17,7 +17,7 @@ from gateway.disk.segment import Segment
 from gateway.pipeline.journal.codec import Layouts
 from gateway.pipeline.journal.columnar.file_format import LayoutEntry, Origin
 from gateway.pipeline.journal.columnar.file_reader import ColumnarReader, DamagedRecordError, slabs_of
-from gateway.pipeline.journal.columnar.slab import IS_STORED, Slab
+from gateway.pipeline.journal.columnar.slab import IS_REPEATED, IS_STORED, Slab
 from gateway.pipeline.journal.reader import Record
 from gateway.pipeline.journal.segment_index import SegmentIndex
 
@@ -93,6 +93,7 @@ def _records(
             quality=quality,
             columns=tuple([number for _, number, _ in samples]),
             cause=Cause.HISTORY if table.flags[record] & IS_STORED else Cause.CYCLIC,
+            is_repeated=bool(table.flags[record] & IS_REPEATED),
             source_time_ns=source_ns,
             time_quality=time_quality,
             missing=missing,

@@ -23,6 +23,7 @@ from gateway.pipeline.journal.span_summary import Elided
 IS_STORED: Final = 1  # see `Sample.is_stored`
 SOME_UNDATED: Final = 2  # `Boots.correct_time` applies to its values that have no device time
 ALL_UNDATED: Final = 4  # it applies to all its values, and also moves their span starts
+IS_REPEATED: Final = 8  # see `Sample.is_repeated` and `_with_repetition`
 
 
 class Details(NamedTuple):
@@ -100,7 +101,7 @@ class Slab:
         records.seqs.append(seq)
         records.received_ns.append(entry.time_ns)
         records.monotonic_ns.append(batch.monotonic_ns)
-        records.flags.append(_flags(batch))
+        records.flags.append(_with_repetition(_flags(batch)) if batch.is_repeated else _flags(batch))
         records.origins.append(origin_of(entry))
         may_repeat = batch.monotonic_ns and (epoch, batch.monotonic_ns) <= self._latest
         self._latest = max(self._latest, (epoch, batch.monotonic_ns))
@@ -186,6 +187,7 @@ class Slab:
                     time_quality=time_quality,
                     missing=missing,
                     is_stored=bool(flags[record] & IS_STORED),
+                    is_repeated=bool(flags[record] & IS_REPEATED),
                 )
             )
         return samples
@@ -207,6 +209,8 @@ class Slab:
                 dated_ns = boot_ns + records.monotonic_ns[record]
                 shifts[record] = flags, dated_ns - records.received_ns[record]
                 records.received_ns[record], records.flags[record] = dated_ns, flags & IS_STORED
+                if flags & IS_REPEATED:
+                    records.flags[record] = _with_repetition(flags & IS_STORED)
         for column in self.columns.values() if shifts else ():
             column.details = [
                 _corrected(details, *shifts[record]) if record in shifts else details
@@ -226,6 +230,11 @@ def _corrected(details: Details, flags: int, by_ns: int) -> Details:
         return details
     moved_ns = None if source_ns is None else source_ns + by_ns
     return Details(quality, corrected_quality(time_quality), moved_ns, missing, row)
+
+
+def _with_repetition(flags: int) -> int:
+    """Set `IS_REPEATED`. Dated records get negative flags, because all above `IS_STORED` mean undated."""
+    return flags | (IS_REPEATED if flags > IS_STORED else -IS_REPEATED)
 
 
 def _flags(batch: StoredBatch) -> int:

@@ -138,3 +138,23 @@ def test_times_are_corrected_if_the_clock_is_synchronised_after_compaction():
         rows.append([exactly(site.rows(**query)), exactly(site.rows(**query, every_ns=HOUR_NS))])
     assert len(rows[0][0]) > 2000
     assert rows[0] == rows[1]
+
+
+@pytest.mark.parametrize("is_clock_set", [True, False])
+def test_the_backfill_of_a_window_does_not_count_a_repeated_value(is_clock_set):
+    site = Site()
+    site.clock.is_set = is_clock_set
+    site.restart()
+    for number in range(300):
+        site.wait(SECOND_NS)
+        site.put(PUMP, [5.0], columns=(0,), is_repeated=number % 3 > 0)
+    site.clock.is_set = True
+    site.journal.maintain()
+    site.seal()
+    site.wait(HOUR_NS)
+    query = {"from_ns": START_NS, "to_ns": START_NS + HOUR_NS, "every_ns": HOUR_NS}
+    for _ in range(2):
+        [row] = site.rows(**query, functions=(FunctionCall("count"),))
+        assert (row.count, row.states) == (300, ((100,),))
+        site.compact()
+    assert None not in site.stages()[:-1]
