@@ -12,6 +12,7 @@ from pathlib import Path
 
 from tests.simulation.gateway.generator import STEPS, generate
 from tests.simulation.gateway.oracle.timeline import Violation
+from tests.simulation.gateway.planted import PlantedFault, load_faults
 from tests.simulation.gateway.runner import run
 from tests.simulation.gateway.shrinker import Shrinker
 from tests.simulation.gateway.story import Story
@@ -21,7 +22,7 @@ SHRUNK_KINDS_MAX = 5
 
 
 def main(arguments: list[str]) -> int:
-    """Run the command. Return 1 if a law was broken."""
+    """Run the command. Return 1 if a law was broken, or a planted fault was not found."""
     parser = argparse.ArgumentParser(prog="script/simulate gateway", description=__doc__)
     task = parser.add_mutually_exclusive_group(required=True)
     task.add_argument("--seeds", type=int, metavar="N", help="number of stories to generate")
@@ -35,12 +36,20 @@ def main(arguments: list[str]) -> int:
     )
     parser.add_argument("--first", action="store_true", help="stop at the first failure")
     parser.add_argument("--trace", action="store_true", help="print all observations")
+    faults = load_faults()
+    parser.add_argument(
+        "--planted", nargs="*", choices=faults, metavar="NAME", help="search for these faults; default: all"
+    )
     args = parser.parse_args(arguments)
     stories = [
         generate(int(source), args.steps) if source.isdigit() else Story.parse(Path(source).read_text())
         for source in args.story or map(str, range(args.start, args.start + args.seeds))
     ]
     stories = [story for story in stories if story.site.keys() >= set(args.parts)]
+    if args.planted is not None:
+        found = [_search(faults[name], stories) for name in args.planted or faults]
+        print(f"simulate: gateway, {sum(found)} of {len(found)} planted faults found")
+        return 0 if all(found) else 1
     failures: dict[str, list[tuple[Story, Violation]]] = defaultdict(list)
     done, failed, total_s = 0, 0, 0.0
     with ExitStack() as stack:
@@ -69,6 +78,23 @@ def _try(story: Story, *, prints_trace: bool) -> tuple[Story, list[Violation], f
     if prints_trace:
         print(story, *_describe(trace), f"digest {trace.digest()}", sep="\n")
     return story, violations, time.process_time() - started_s
+
+
+def _search(fault: PlantedFault, stories: list[Story]) -> bool:
+    """Print the first story that fails with a fault and passes without it. Return whether there is one."""
+    stories = [story for story in stories if story.site.keys() >= set(fault.parts)]
+    with fault.start_process() as faulty:
+        for count, story in enumerate(stories, 1):
+            _, violations, _ = faulty.submit(_try, story, prints_trace=False).result()
+            if not violations:
+                continue
+            if others := run(story)[1]:
+                print(f"seed {story.seed} also fails without a planted fault: {others[0].kind}", flush=True)
+                continue
+            print(f"{fault.name}: seed {story.seed}, story {count}: {violations[0].kind}", flush=True)
+            return True
+    print(f"{fault.name}: not found in {len(stories)} stories", flush=True)
+    return False
 
 
 def _shrink(story: Story, violation: Violation, *, runs_max: int) -> str:

@@ -1,0 +1,167 @@
+# The faults of `script/simulate gateway --planted`. Each `old` text occurs once in its file.
+# `with` lists the parts that a fault needs to show. Other sites are skipped to save time.
+
+# Faults that a release had
+
+frozen-values-stay-good:
+  edits:
+    - file: gateway/pipeline/flow/hub.py
+      old: "for batch in self.staleness.due(self.image, now_ns):"
+      new: "if is_blocked: return\n        for batch in self.staleness.due(self.image, now_ns):"
+sparkplug-time-not-corrected:
+  with: [scada]
+  edits:
+    - file: gateway/client/sparkplug/wire/columns.py
+      old: "batch.time_quality, batch.time_ns()"
+      new: "batch.time_quality, batch.received_ns"
+clock-step-resets-figure:
+  with: [meter]
+  edits:
+    - file: gateway/pipeline/windows/clock_steps.py
+      old: "every is not None and every.nominal_s > SHORT_SPAN_S"
+      new: "False"
+buffer-counts-other-streams:
+  with: [camera]
+  edits:
+    - file: gateway/pipeline/journal/lane.py
+      old: "self.thinning.start_if_due(cursor)"
+      new: |-
+        self.thinning.start_if_due(cursor)
+                if cursor.waiting and sum(s.size for s in self.log.segments() if s.last > cursor.low) > cursor.max_bytes:
+                    cursor.drop(cursor.backlog.slices[0].upto, LossCause.OVERFLOW)
+drop-not-reported:
+  with: [camera]
+  edits:
+    - file: gateway/pipeline/delivery/losses.py
+      old: "key = kind, name, reason"
+      new: "return"
+backlog-stops-compaction:
+  with: [camera, history]
+  edits:
+    - file: gateway/pipeline/journal/lane_trimming.py
+      old: "segments += compactable(self._held[start:])"
+      new: ""
+    - file: gateway/pipeline/journal/lane_trimming.py
+      old: "return self._history if"
+      new: "return () if"
+full-disk-deletes-too-much:
+  with: [camera, history]
+  edits:
+    - file: gateway/pipeline/journal/retention.py
+      old: "missing = self._bytes_to_free()"
+      new: "missing = self.missing_bytes()"
+deleted-history-not-reported:
+  with: [history]
+  edits:
+    - file: gateway/pipeline/journal/retention.py
+      old: "if is_early and records:"
+      new: "if False:"
+downtime-expires-history:
+  with: [history]
+  edits:
+    - file: gateway/pipeline/journal/lane.py
+      old: "return max([self._recovered_state.elapsed_ns, *sealed_ns])"
+      new: |-
+        saved = self._recovered_state.cursors
+                stopped_ns = max(0, self._clock.monotonic_ns() - saved.monotonic_ns) if saved else 0
+                return max([self._recovered_state.elapsed_ns + stopped_ns, *sealed_ns])
+history-relies-on-any-rule:
+  with: [history]
+  edits:
+    - file: gateway/pipeline/plan/history_rule.py
+      old: "rule, rule_report, history_report = "
+      new: "return True; _ = "
+history-reads-copies:
+  with: [history]
+  edits:
+    - file: gateway/runtime/core.py
+      old: "self._journal.set_copies(compiled.history_copies)"
+      new: "pass"
+override-outlasts-its-end:
+  with: [operator]
+  edits:
+    - file: gateway/pipeline/commands/override_expiry.py
+      old: "override.until_ns - override.since_ns,"
+      new: "override.until_ns - self._clock.wall_ns(),"
+    - file: gateway/pipeline/commands/override_expiry.py
+      old: "follows_wall_clock=not (override.blocks_commands and override.is_time_uncertain),"
+      new: ""
+reconnect-without-backoff:
+  with: [station]
+  edits:
+    - file: drivers/iec104/driver.py
+      old: "or self._started_ns"
+      new: "or 0"
+    - file: gateway/aio/endpoint.py
+      old: "self._futile > _FUTILE_MAX"
+      new: "False"
+traceback-at-stop:
+  with: [master]
+  edits:
+    - file: gateway/aio/threads.py
+      old: "if self._is_closed:\n            return\n        loop ="
+      new: "loop ="
+
+# Journal
+
+commit-not-synced:
+  edits:
+    - file: gateway/disk/writer.py
+      old: "file.append_durably(data)\n        else:\n            file.fdatasync()"
+      new: "file.append(data)"
+new-file-name-not-synced:
+  edits:
+    - file: gateway/disk/writer.py
+      old: "if is_new:\n            self._filesystem.sync_directory(self._directory)"
+      new: "if is_new:"
+rewritten-file-not-synced:
+  with: [camera]
+  edits:
+    - file: gateway/disk/rewrite.py
+      old: "file.fdatasync()"
+      new: ""
+restored-cursor-off-by-one:
+  edits:
+    - file: gateway/pipeline/journal/lane.py
+      old: "saved_cursor.low,\n"
+      new: "(saved_cursor.low[0], saved_cursor.low[1] + 1),\n"
+
+# Delivery
+
+acknowledged-before-commit:
+  edits:
+    - file: gateway/client/commit_acknowledger.py
+      old: "[receipt for receipt in receipts if not receipt.is_committed()]"
+      new: "[receipt for receipt in receipts if False]"
+cursor-advances-when-sent:
+  edits:
+    - file: gateway/pipeline/flow/outbox.py
+      old: "after, hole.after = hole.after, record.position"
+      new: "after, hole.after = hole.after, record.position; self._cursor.acknowledge(after, record.position)"
+loss-saved-only-at-stop:
+  with: [camera]
+  edits:
+    - file: gateway/pipeline/delivery/losses.py
+      old: "if self._is_saving or self._is_stopped or"
+      new: "if True or"
+
+# Commands
+
+command-not-synced:
+  with: [commands, cloud]
+  edits:
+    - file: gateway/pipeline/commands/audit.py
+      old: "self._commands.append(line, sync=True)\n\n    def finish("
+      new: "self._commands.append(line, sync=False)\n\n    def finish("
+command-ids-not-restored:
+  with: [commands, cloud]
+  edits:
+    - file: gateway/pipeline/commands/ledger.py
+      old: "Memory(opened.taken,"
+      new: "Memory((),"
+inhibit-not-rechecked-by-driver:
+  with: [operator]
+  edits:
+    - file: gateway/pipeline/commands/execution.py
+      old: "INHIBITION.set(self._admission.inhibition)"
+      new: ""
