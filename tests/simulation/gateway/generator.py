@@ -1,7 +1,7 @@
 """Generates a story from a seed.
 
 Each seed uses a random subset of the parts and of their faults (swarm testing). That keeps sites small, and
-lets the chosen faults overlap often.
+lets the chosen faults overlap often. A profile concentrates the story on one area.
 """
 
 from __future__ import annotations
@@ -9,15 +9,25 @@ from __future__ import annotations
 from random import Random
 
 from tests.simulation.gateway.catalogue import PARTS, is_complete
+from tests.simulation.gateway.profiles import PROFILES
 from tests.simulation.gateway.story import Site, Story
 
 STEPS = 20
+OTHER_PARTS_SHARE = 0.3  # makes the parts that a profile does not require rarer
 WAITS_S = (0.003, 0.05, 0.4, 1, 2, 2, 5, 5, 12, 12, 25, 50)
 
 
 def generate(seed: int, length: int = STEPS) -> Story:
     dice = Random(seed)
-    site = _choose_site(dice)
+    (profile,) = dice.choices(PROFILES, [profile.weight for profile in PROFILES])
+    site = _choose_site(dice, profile.parts(dice))
+    steps: list[str] = []
+    while len(steps) < length:
+        steps += profile.scene(dice, site) if profile.scene else _interleave(dice, site, length)
+    return Story(seed, site, tuple(step for group in steps[:length] for step in group.split("; ")))
+
+
+def _interleave(dice: Random, site: Site, length: int) -> list[str]:
     active = [PARTS[name] for name in site if dice.random() < 0.7 and PARTS[name].episodes(dice, site)]
     active = active or [PARTS["gateway"]]
     steps: list[str] = []
@@ -34,14 +44,15 @@ def generate(seed: int, length: int = STEPS) -> Story:
         steps.append(episode[0])
         if episode[1:]:
             unfinished.append(episode[1:])
-    return Story(seed, site, tuple(step for group in steps for step in group.split("; ")))
+    return steps
 
 
-def _choose_site(dice: Random) -> Site:
+def _choose_site(dice: Random, required: Site) -> Site:
     while True:
         site: Site = {}
         for name, part in PARTS.items():
-            if dice.random() < part.share and part.fits(site):
-                site[name] = part.choose(dice, site)
+            share = part.share * (OTHER_PARTS_SHARE if required and part.share < 1 else 1)
+            if name in required or (dice.random() < share and part.fits(site)):
+                site[name] = part.choose(dice, site) | required.get(name, {})
         if is_complete(site):
             return site

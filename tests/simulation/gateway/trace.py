@@ -139,6 +139,11 @@ class Trace:
     notes: list[Note] = field(default_factory=list)
     healed_s: float = math.inf  # when the last step was over and all faults were repaired
 
+    @property
+    def midnight_s(self) -> float:
+        """When the day and the month end. Without the clock's option `midnight`, no story lasts that long."""
+        return self.site.get("clock", {}).get("midnight", math.inf)
+
     def noted(self, kind: str, part: str | None = None) -> list[Note]:
         """Return the notes of one kind, optionally only those of one part."""
         return [note for note in self.notes if note.kind == kind and part in {None, note.part}]

@@ -13,12 +13,13 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Self
 
-from tests.simulation.gateway.machine import Machine
+from tests.simulation.gateway.machine import TRUE_START_NS, Machine
 from tests.simulation.gateway.parts.part import Config, Part
 from tests.simulation.gateway.trace import Arrival, ClockSetting, Fault, Log, Note, Run, Sample, Trace, Value
 
 TIMEOUT_S = 60  # for a start, stop, reload or request
 CLOCK_BEHIND_S = 3000
+MONTH_END_S = 1_801_440_000  # 2027-02-01 00:00 UTC
 _RECORD_FIELDS = {*vars(logging.makeLogRecord({})), "true_ns", "message", "asctime"}
 
 
@@ -26,7 +27,8 @@ class World:
     """Operates the gateway and records observations. An exception in a peer's task ends the story."""
 
     def __init__(self, seed: int, trace: Trace, folder: Path) -> None:
-        self.machine, self.trace, self._folder = Machine(seed, folder), trace, folder
+        start_ns = TRUE_START_NS if trace.midnight_s == math.inf else (MONTH_END_S - trace.midnight_s) * 10**9
+        self.machine, self.trace, self._folder = Machine(seed, folder, true_start_ns=start_ns), trace, folder
         self.parts: dict[str, Part] = {}
         self.running = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
@@ -134,6 +136,14 @@ class World:
             )
         )
         self._collect_logs()
+
+    def forget(self) -> None:
+        """Discard all observations, so that a long run needs no more memory. The laws no longer apply."""
+        trace = self.trace
+        for items in (trace.values, trace.arrivals, trace.steps, trace.faults, trace.samples, trace.notes):
+            items.clear()
+        del trace.clock[:-1], trace.logs[:], self.machine.logs[:]
+        self._tasks = [task for task in self._tasks if not task.done() or task.exception()]
 
     def new_value(self, tag: str, number: int) -> Value:
         value = self.trace.values[number] = Value(tag, number, self.now_s())

@@ -160,6 +160,12 @@ def history_is_complete(timeline: Timeline) -> Iterator[Violation]:
                 yield Violation("value missing from history", f"at {note.at_s:.1f} s: {value}")
 
 
+def history_is_not_thinned(timeline: Timeline) -> Iterator[Violation]:
+    """What a rule removes from its own backlog does not show as missing in the history."""
+    for note in timeline.trace.noted("thinned", "history"):
+        yield Violation("history is thinned", f"at {note.at_s:.1f} s: {note.data}")
+
+
 def history_gives_way_sparingly(timeline: Timeline) -> Iterator[Violation]:
     """A disk that is full for less than a minute costs one file of history, and the space of new values."""
     trace = timeline.trace

@@ -18,7 +18,7 @@ ROUNDING = 2.1  # a scan at each end
 UPDATE_S = 11
 SAVE_S = 62
 FRESH_S = 13  # three scans and 10 s
-SAME_DAY_S = 7 * 3600  # stories start at 08:00
+SAME_DAY_S = 7 * 3600  # stories start at 08:00, or just before midnight
 
 
 def _shown(timeline: Timeline, tag: str) -> list[tuple[float, float, str]]:
@@ -36,9 +36,36 @@ def figures_are_true(timeline: Timeline) -> Iterator[Violation]:
                 is_true = abs(value - SPAN_S) <= ROUNDING + _held_s(timeline, at_s)
             else:
                 most = at_s if tag in {"today", "span"} else timeline.running_s(0, at_s)
-                is_true = 0 <= value <= most + ROUNDING and (tag == "lifetime" or quality != "good")
+                may_be_good = tag == "lifetime" or _has_shown_midnight(timeline, at_s)
+                is_true = 0 <= value <= most + ROUNDING and (may_be_good or quality != "good")
             if not is_true:
                 yield Violation(f"wrong figure: {tag}", f"{value}, {quality} at {at_s:.1f} s")
+
+
+def _has_shown_midnight(timeline: Timeline, at_s: float) -> bool:
+    return at_s + max(clock.offset_s for clock in timeline.clocks(0, at_s)) >= timeline.trace.midnight_s
+
+
+def figures_start_at_midnight(timeline: Timeline) -> Iterator[Violation]:
+    """While the clock has always been right, a new day or month has nothing of the previous one."""
+    midnight_s = timeline.trace.midnight_s
+    reads = [note.at_s for note in timeline.trace.noted("read", "meter") if note.at_s < midnight_s]
+    for tag in ("today", "month"):
+        for at_s, value, quality in _shown(timeline, tag):
+            if at_s < midnight_s + UPDATE_S or any(clock.offset_s for clock in timeline.clocks(0, at_s)):
+                continue
+            if not is_working(timeline, ("meter",), at_s - UPDATE_S, at_s):
+                continue
+            # A counter's increase since its last saved reading belongs to the span in which it is read again.
+            known = (
+                s
+                for s in reversed(reads)
+                if _is_saved(timeline, s, at_s) and not timeline.faults("meter", s, s + 1)
+            )
+            from_s = next(known, 0) if tag == "today" else midnight_s
+            least = at_s - midnight_s - UPDATE_S if quality == "good" else 0
+            if not least - ROUNDING <= value <= at_s - from_s + ROUNDING:
+                yield Violation(f"wrong figure after midnight: {tag}", f"{value}, {quality} at {at_s:.1f} s")
 
 
 def _held_s(timeline: Timeline, to_s: float) -> float:
@@ -74,6 +101,10 @@ def _is_saved(timeline: Timeline, from_s: float, to_s: float) -> bool:
 
 def _is_same_span(timeline: Timeline, from_s: float, to_s: float) -> bool:
     """Return whether each date of another day was only an unset clock, or was undone in the same run."""
+    if _has_shown_midnight(timeline, to_s):
+        is_new = from_s - UPDATE_S > timeline.trace.midnight_s
+        is_updated = is_working(timeline, ("meter",), from_s - UPDATE_S, from_s)
+        return is_new and is_updated and not any(clock.offset_s for clock in timeline.clocks(0, to_s))
     for clock, following in pairwise(timeline.trace.clock):
         if abs(clock.offset_s) < SAME_DAY_S or clock.at_s > to_s:
             continue
@@ -107,4 +138,4 @@ def figures_recover(timeline: Timeline) -> Iterator[Violation]:
                 yield Violation(f"no figure after the repair: {tag}", quality)
 
 
-LAWS = (figures_are_true, running_figures_continue, figures_recover)
+LAWS = (figures_are_true, figures_start_at_midnight, running_figures_continue, figures_recover)

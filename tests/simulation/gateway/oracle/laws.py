@@ -26,6 +26,7 @@ LAWS = (
     delivery.accounts_balance,
     delivery.losses_are_reported,
     delivery.history_is_complete,
+    delivery.history_is_not_thinned,
     delivery.history_gives_way_sparingly,
     delivery.history_is_compacted,
     isolation.faults_delay_nothing_else,

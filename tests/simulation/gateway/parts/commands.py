@@ -44,16 +44,21 @@ class Commands(Part):
             for _ in range(dice.randint(1, 7))
         )
         interrupt, resend = interruption(dice, "actuator"), "commands resend 1; commands resend 2"
+        cut = f"gateway {dice.choice(['power_cut', 'power_cut', 'kill'])}"
+        resend_all = "; ".join(f"commands resend {back}" for back in range(burst.count("cloud") or 1, 0, -1))
         episodes = [
             [burst],
             [f"{burst}; {resend}"],
             [f"{burst}; {interrupt}; actuator pause 1; {resend}"],
             [f"{burst}; {interrupt}; actuator pause 0.3; {burst}", resend],
             [f"actuator lose_response; {burst}", resend],
+            [f"actuator lose_response; {burst}; {cut}; actuator pause 1; {resend_all}"],
         ]
         if "operator" in site:
             inhibit = f"operator override inhibit {tags[0]} 40"
             episodes += [[f"{burst}; {inhibit}", burst], [f"{inhibit}; {interrupt}; wait 1; {burst}"]]
+            inhibit_all = "; ".join(f"operator override inhibit {tag} 4" for tag in tags)
+            episodes.append([f"actuator lose_response; {burst}; {inhibit_all}"])
         return episodes
 
     def configure(self, config: Config) -> None:

@@ -12,7 +12,10 @@ from tests.simulation.gateway.story import Options, Site
 
 
 class History(Part):
-    """Each query becomes a note `query` with its start time and the numbers found."""
+    """Each query becomes a note `query` with its start time and the numbers found.
+
+    A row that reports missing values before it is a note `thinned`.
+    """
 
     name, share, weight = "history", 0.45, 0.4
     choices: ClassVar = {"keep": (60, 300), "max": (10,)}
@@ -41,6 +44,8 @@ class History(Part):
             for row in page["rows"]:
                 if row["kind"] == "value":
                     numbers.add(self.world.arrive_row(self.name, row, origin=_origin(row)).number)
+                    if row.get("missing"):
+                        self.world.note(self.name, "thinned", (row["name"], row["time"]))
             if not page["after"]:
                 break
             query["after"] = page["after"]
