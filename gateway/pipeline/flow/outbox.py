@@ -13,6 +13,8 @@ from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.downsampling import Downsampler
+from gateway.pipeline.flow.outbox_entry import Entry as Entry  # noqa: PLC0414 - uplinks import it from here
+from gateway.pipeline.flow.outbox_holes import Hole, Holes
 from gateway.pipeline.flow.stored_backlog import Reader, StoredBacklog, StoredRecord
 from gateway.pipeline.flow.stored_count import StoredCount
 from gateway.pipeline.flow.unwritten import UnwrittenRecords
@@ -85,66 +87,6 @@ class Background(Protocol):
         ...
 
 
-class Entry(msgspec.Struct, eq=False):
-    """A record in flight. It leaves its queue through `delivered`, `set_aside` or `drop`.
-
-    The uplink decrements `waiting` as the record's messages are acknowledged. If parts of a record end
-    differently, the worst outcome counts.
-    """
-
-    outbox: Outbox
-    after: Position
-    position: Position
-    batch: Batch
-    stream: str
-    is_historical: bool
-    is_held: bool = False
-    waiting: int = 0
-    counts: RecordCounts | None = None  # the receiver's counts, while an `Outbox` has the record in flight
-    aside_reason: str | None = None
-    drop_reason: DropReason | None = None
-
-    def delivered(self) -> None:
-        """Finish the record: the receiver has every part that was neither set aside nor dropped."""
-        self.outbox.acknowledge(self)
-
-    def set_aside(self, reason: str) -> None:
-        """Finish the record, which is on disk outside the journal and can be delivered later."""
-        self.set_part_aside(reason)
-        self.outbox.acknowledge(self)
-
-    def drop(self, reason: DropReason) -> None:
-        """Finish the record, which will never reach its receiver."""
-        self.drop_part(reason)
-        self.outbox.acknowledge(self)
-
-    def set_part_aside(self, reason: str) -> None:
-        """Count the record as set aside from now on, while its other parts stay in flight."""
-        if self.aside_reason is None and self.counts is not None:
-            self.counts.set_aside += 1
-        self.aside_reason = reason
-
-    def drop_part(self, reason: DropReason) -> None:
-        """Make the record count as dropped once it is finished. Its other parts are still sent."""
-        if self.drop_reason is None or self.drop_reason.is_configured:
-            self.drop_reason = reason
-
-    def acknowledge(self) -> None:
-        """Call `delivered`. This name remains for installed uplinks of contract 1."""
-        self.delivered()
-
-
-class _Hole:
-    """A range (after, upto] that was not sent live and must be read from the journal."""
-
-    __slots__ = ("after", "reader", "upto")
-
-    def __init__(self, after: Position, upto: Position) -> None:
-        self.after = after
-        self.upto = upto
-        self.reader: Reader | None = None
-
-
 class Outbox:
     """The ordered records of one lane and some streams, for one uplink.
 
@@ -185,12 +127,7 @@ class Outbox:
         self.counts: Final = counts or RecordCounts()
         self._unread: Final = StoredCount(self.counts, stored_records)
         self._taken: Final[dict[Position, Entry]] = {}  # in flight or held
-        self._holes: deque[_Hole] = deque()
-        for after, upto in holes:
-            if len(self._holes) < HOLES_MAX:
-                self._holes.append(_Hole(after, upto))
-            else:
-                self._holes[-1].upto = upto
+        self._holes: Final = Holes(holes, limit=HOLES_MAX)
         self._tail: deque[tuple[Position, Position, Batch, str]] = deque()
         self._tail_values = 0
         self._unwritten: Final = UnwrittenRecords(committed)
@@ -207,7 +144,6 @@ class Outbox:
         self.sent_bytes = 0  # size of the sent messages, as counted by the uplink
         self.replayed = 0
         self.spilled = 0  # records that left the window because it was full
-        self.joined = 0  # holes merged because there were too many
         self.traffic = ("", 1.0)  # the rule's traffic class and its bandwidth weight
         self.thinning: Downsampler | None = None  # downsampling of records that are replayed from the journal
         self.downsampled_values = 0
@@ -339,7 +275,8 @@ class Outbox:
         self._leave_first_hole()
         if self._is_journal_working and not entry.is_held:
             self._unwritten.add(entry.position, entry.stream, entry.batch)
-        self._put_back(entry.after, entry.position)
+        for absorbed in self._holes.put_back(entry.after, entry.position):
+            self._release_reader(absorbed)
         self._notify_filled()
         self._wake()
 
@@ -360,6 +297,11 @@ class Outbox:
     def has_backlog(self) -> bool:
         """Whether records remain to be read from the journal."""
         return bool(self._holes)
+
+    @property
+    def joined(self) -> int:
+        """Number of holes that were merged because there were too many."""
+        return self._holes.joined
 
     @property
     def lost(self) -> int:
@@ -466,32 +408,7 @@ class Outbox:
             self._unread.drop(DropReason.UNSTORED, self._unread.records - records)
             return
         self._unwritten.add(upto, stream, batch)
-        holes = self._holes
-        if holes and (holes[-1].upto >= after or len(holes) >= HOLES_MAX):
-            self.joined += holes[-1].upto < after
-            holes[-1].upto = upto
-        else:
-            holes.append(_Hole(after, upto))
-
-    def _put_back(self, after: Position, upto: Position) -> None:
-        """Insert a range into the sorted holes and merge it with adjacent ones, so that records keep their
-        order.
-        """
-        holes = self._holes
-        is_full = len(holes) >= HOLES_MAX
-        self.joined += is_full
-        index = next((n for n, hole in enumerate(holes) if hole.after >= after), len(holes))
-        if index and (is_full or holes[index - 1].upto >= after):
-            index -= 1
-            holes[index].upto = max(upto, holes[index].upto)
-        elif is_full:
-            holes[0].after = after
-        else:
-            holes.insert(index, _Hole(after, upto))
-        while index + 1 < len(holes) and holes[index + 1].after <= holes[index].upto:
-            holes[index].upto = max(holes[index].upto, holes[index + 1].upto)
-            self._release_reader(holes[index + 1])
-            del holes[index + 1]
+        self._holes.add_newest(after, upto)
 
     # Records from the journal
 
@@ -536,7 +453,7 @@ class Outbox:
             self._close(hole)
         return entry
 
-    def _skip_finished(self, hole: _Hole) -> None:
+    def _skip_finished(self, hole: Hole) -> None:
         """Discard read-ahead records that were evicted meanwhile, or that a merged hole repeats."""
         while self._chunk and (position := self._chunk[0].position) <= hole.upto:
             if position not in self._taken and not self._cursor.is_acknowledged(position):
@@ -561,13 +478,13 @@ class Outbox:
         if self._holes:
             self._release_reader(self._holes[0])
 
-    def _release_reader(self, hole: _Hole) -> None:
+    def _release_reader(self, hole: Hole) -> None:
         reader, hole.reader = hole.reader, None
         # a busy reader is closed when its read completes
         if reader is not None and reader is not self._busy_reader:
             reader.close()
 
-    def _close(self, hole: _Hole) -> None:
+    def _close(self, hole: Hole) -> None:
         """Remove a finished hole, and skip the part of it that the journal no longer has."""
         if hole.after < hole.upto:
             self._cursor.skip(hole.after, hole.upto)
@@ -581,7 +498,7 @@ class Outbox:
             if not self._taken:
                 self._unread.forget_thinning()
 
-    def _read_unwritten(self, hole: _Hole, committed: Position) -> bool:
+    def _read_unwritten(self, hole: Hole, committed: Position) -> bool:
         """Continue from memory after the last committed record. Return whether that is possible."""
         if self._start[1] and max(committed, hole.after) < self._start:  # number 0 is no record
             return False
@@ -593,7 +510,7 @@ class Outbox:
             self._release_reader(hole)  # it would repeat these records
         return bool(self._chunk)
 
-    def _read(self, hole: _Hole) -> None:
+    def _read(self, hole: Hole) -> None:
         if self._busy_reader is not None or self._awaits_commit:
             return
         reader = hole.reader or self._open_reader(hole.after)

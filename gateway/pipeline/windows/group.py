@@ -7,20 +7,18 @@ from datetime import tzinfo
 from functools import partial
 from typing import Final, NamedTuple
 
-from gateway.core.batch import Batch, Cause, Kind, all_columns
+from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S
-from gateway.core.compact_values import compact
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
 from gateway.core.time_functions import State, carry_state, join_states
 from gateway.pipeline.windows.clock_steps import continued_end_ns, is_long, span_ahead, survives_step
-from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
+from gateway.pipeline.windows.missing import BackfillRequest, TagHistory
 from gateway.pipeline.windows.packed_tags import RunningTags
 from gateway.pipeline.windows.plan import SO_FAR_NS, WindowGroup
 from gateway.pipeline.windows.running import LongRunningTag, RunningTag, running_tag
 from gateway.pipeline.windows.saved import (
     NEVER_NS,
-    LastSpan,
     Names,
     SavedPackedGroup,
     SavedTag,
@@ -31,6 +29,8 @@ from gateway.pipeline.windows.saved import (
     republish_batch,
 )
 from gateway.pipeline.windows.scans import Source
+from gateway.pipeline.windows.span_gaps import fill_gap, find_gaps
+from gateway.pipeline.windows.span_results import SpanResults
 
 CLOCK_CHECK_NS: Final = 10 * NS_PER_S  # longest interval between checks for a clock change
 
@@ -70,9 +70,7 @@ class SpanGroup:
         self.tags: Final = RunningTags(plan.tags, running_tags)
         self.sources: list[Source] = []
         self.start_ns = self.end_ns = self.next_ns = NEVER_NS
-        # by column: last result published by a previous run or configuration
-        self._published: dict[int, SpanResult] = {}
-        self._last: LastSpan | None = None  # the last results published since then
+        self._results: Final = SpanResults(plan)
         self.has_early_result = False  # `over`: there is something to publish before the next step
         self._is_true: bool | None = None  # current value of the `while` condition; None if unknown
         self._from_history: Collection[int] = ()  # columns whose next span continues from the history
@@ -291,37 +289,19 @@ class SpanGroup:
 
     def missing(self) -> Iterator[BackfillRequest]:
         """Yield each time range that is missing before the tags' first values, once."""
-        plan, firsts = self.plan, self.tags.pop_new_columns()
-        for (to_ns, unknown_from_ns), columns in firsts.items() if plan.condition is None else ():
-            from_ns, step_ns, span_ns = unknown_from_ns or self.start_ns, 0, self.start_ns
-            if plan.over_ns:
-                step_ns = plan.step_ns
-                from_ns = span_ns = (to_ns // step_ns + 1) * step_ns - self._slides * step_ns
-            if from_ns < to_ns:
-                tags = [(column, plan.tags[column]) for column in columns]
-                yield BackfillRequest(
-                    [MissingTag(column, plan.sources[tag.source], tag.column, tag.function)
-                     for column, tag in tags],
-                    from_ns=from_ns,
-                    to_ns=to_ns,
-                    step_ns=step_ns,
-                    span_ns=span_ns,
-                    put=partial(self._fill, self.start_ns, from_ns, to_ns, step_ns),
-                )  # fmt: skip
+        return find_gaps(
+            self.plan,
+            self.tags,
+            start_ns=self.start_ns,
+            slides=self._slides,
+            fill=partial(self._fill, self.start_ns),
+        )
 
-    def _fill(
-        self, start_ns: int, from_ns: int, to_ns: int, step_ns: int, history: Mapping[int, TagHistory]
-    ) -> None:
+    def _fill(self, start_ns: int, steps: range, history: Mapping[int, TagHistory]) -> None:
         if self.plan.every is not None and start_ns != self.start_ns:
             return  # the span has already ended
-        step_ns = step_ns or to_ns - from_ns
-        lengths = [min(step_ns, to_ns - at_ns) for at_ns in range(from_ns, to_ns, step_ns)]
-        for column, stored in history.items():
-            are_whole = [
-                covered_ns >= length for covered_ns, length in zip(stored.known_ns, lengths, strict=True)
-            ]
-            self.running[column].fill(stored.states, are_whole, keeps_apart=self.unsure_since_ns is not None)
-            self._has_earlier_values |= any(stored.known_ns)
+        fill_gap(self.tags, steps, history, keeps_apart=self.unsure_since_ns is not None)
+        self._has_earlier_values |= any(any(stored.known_ns) for stored in history.values())
         self.has_early_result = bool(self.plan.over_ns)
         self.pack()
 
@@ -333,41 +313,21 @@ class SpanGroup:
         return None if all(value is None for value in batch.values) else batch
 
     def _batch(self, wall_ns: int, monotonic_ns: int, *, is_finished: bool, is_early: bool = False) -> Batch:
-        """Build the result batch: an event dated at the span's start if it is finished, otherwise an ordinary
-        scan.
-        """
         points = self.plan.layout.points
         self.has_early_result = False
         result_of = RunningTag.early_result if is_early else RunningTag.result
         results = [result_of(running, point) for running, point in zip(self.running, points, strict=True)]
-        quality = tuple([quality for _, quality in results])
-        is_event = is_finished and self.plan.is_of_spans
-        batch = Batch(
-            layout=self.plan.layout,
-            values=tuple([value for value, _ in results]),
-            quality=quality[0] if quality.count(quality[0]) == len(quality) else quality,
-            received_ns=wall_ns,
+        return self._results.publish(
+            results,
+            start_ns=self.start_ns,
+            wall_ns=wall_ns,
             monotonic_ns=monotonic_ns,
-            columns=all_columns(len(results)) if is_event else None,
-            kind=Kind.EVENT if is_event else Kind.SCAN,
-            cause=Cause.EVENT if is_event else Cause.CYCLIC,
-            source_time_ns=self.start_ns if is_event else None,
+            is_finished=is_finished,
         )
-        if is_event:
-            self._published, self._last = {}, LastSpan(self.start_ns, compact(batch.values), batch.quality)
-        return batch
 
     def correct(self, results: Mapping[int, SpanResult]) -> None:
         """Replace results of the last finished span, by column, in what is saved for a restart."""
-        last = {column: self._published_result(column) for column in range(len(self.plan.tags))}
-        self._published, self._last = (
-            {column: published for column, published in last.items() if published is not None},
-            None,
-        )
-        self._published |= results
-
-    def _published_result(self, column: int) -> SpanResult | None:
-        return self._published.get(column) if self._last is None else self._last.result(column)
+        self._results.correct(results)
 
     # Reloads and restarts
 
@@ -399,8 +359,8 @@ class SpanGroup:
             running, other = self.running[column], old.running[before]
             running.begins_ns = other.begins_ns
             running.adopt(other)
-            if (published := old._published_result(before)) is not None:
-                self._published[column] = published
+            if (published := old._results.of(before)) is not None:
+                self._results.inherited[column] = published
 
     def mark_partial(self, column: int) -> None:
         """Mark the current span of one tag as partial."""
@@ -426,7 +386,7 @@ class SpanGroup:
             until_ns=max(self._covered_ns, monotonic_ns + self.clock_offset_ns),
             befores=packed[0],
             states=packed[1],
-            told=group_result(self._last, self._published, len(self.plan.tags)),
+            told=group_result(self._results.last, self._results.inherited, len(self.plan.tags)),
         )
 
     def states_to_save(self, monotonic_ns: int) -> Iterator[SavedTag]:
@@ -442,7 +402,7 @@ class SpanGroup:
                 until_ns=max(self._covered_ns, monotonic_ns + self.clock_offset_ns),
                 spans_until_ns=max(until_ns, running.spans_until_ns),
                 state=running.combined_state(),
-                told=self._published_result(column),
+                told=self._results.of(column),
             )
 
     def restore(
@@ -460,7 +420,7 @@ class SpanGroup:
         A span that has ended in the meantime is due at once. `stopped_ns` is as for `interrupted_start`.
         `from_history` are the columns for which the history has more than was saved.
         """
-        self._published = last_results(
+        self._results.inherited = last_results(
             saved_tags, self.plan.every, self._zone, stopped_ns=min(stopped_ns, wall_ns)
         )
         if self.plan.condition is not None and saved_tags:
@@ -508,5 +468,5 @@ class SpanGroup:
         return (
             None
             if self.plan.so_far
-            else republish_batch(self.plan.layout, self._published, wall_ns, monotonic_ns)
+            else republish_batch(self.plan.layout, self._results.inherited, wall_ns, monotonic_ns)
         )

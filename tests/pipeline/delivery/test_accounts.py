@@ -358,4 +358,4 @@ def test_no_shipped_code_finishes_an_entry_without_an_outcome():
         path: path.read_text() for name in ("gateway", "drivers") for path in (ROOT / name).rglob("*.py")
     }
     users = [path.name for path, text in texts.items() if ".acknowledge(" in text and call.search(text)]
-    assert sorted(users) == ["outbox.py", "spool.py"]  # `Entry` itself, and the spool's own records
+    assert sorted(users) == ["outbox_entry.py", "spool.py"]  # `Entry` itself, and the spool's own records
