@@ -37,14 +37,19 @@ class Backlog:
         if active.seen is None or active.seen[1] & (_UNREACHABLE | STALE):
             self._open_until_ns[active] = now_ns + _HOLD_NS_MAX
 
-    def hold(self, active: ActiveRoute, value: Value, quality: Quality, *, age_ns: int, now_ns: int) -> bool:
-        """Keep an event and return True if it is from before the connection. `age_ns` is 0 if unknown."""
+    def hold(
+        self, active: ActiveRoute, value: Value, quality: Quality, *, age_ns: int | None, now_ns: int
+    ) -> bool:
+        """Keep an event and return True if it is from before the connection.
+
+        `age_ns` is 0 for an event without a time, and None if its time is known to be wrong.
+        """
         route, seen = active.route, active.seen
         if quality & _UNREACHABLE or route.kind is TargetKind.SET_POINT or not route.has_true_events:
             return False
         # The previous process may have executed an event from before the start. The age of an event from
         # the future is unknown, because one of the clocks is wrong.
-        is_current = abs(age_ns) < _AGE_NS_MIN and age_ns <= now_ns - self._started_ns
+        is_current = age_ns is not None and abs(age_ns) < _AGE_NS_MIN and age_ns <= now_ns - self._started_ns
         is_returning = seen is None or seen[1] & _UNREACHABLE
         if is_current and not (is_returning and route.sends_backlog_first):
             return False

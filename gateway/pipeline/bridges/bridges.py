@@ -28,7 +28,7 @@ from gateway.pipeline.bridges.lane import Lane
 from gateway.pipeline.bridges.loop_detector import LoopDetector
 from gateway.pipeline.bridges.route import TARGET_STREAM, Bridge, BridgePlan, Route, TargetKind
 from gateway.pipeline.bridges.status import BridgeStatus, bridge_status, bridge_warnings
-from gateway.pipeline.flow.batch_rows import item_at
+from gateway.pipeline.flow.batch_rows import is_copy_of_misdated, item_at
 from gateway.pipeline.flow.service import FlowService, Subscription
 
 _log = logging.getLogger("gateway.bridge")
@@ -252,10 +252,20 @@ class Bridges(FlowService[BridgePlan]):
                 if report is Report.EVENT:
                     self._accept_event(active, batch, row, qualities[row])
                 else:
-                    value = batch.values[row]
-                    if batch.cause is Cause.INTEGRITY and active.seen and active.seen[0] != value:
-                        active.announced = batch.monotonic_ns, value
-                    self._accept(active, value, qualities[row], report)
+                    self._accept_state(active, batch, row, qualities[row], report)
+
+    def _accept_state(
+        self, active: ActiveRoute, batch: Batch, row: int, quality: Quality, report: Report
+    ) -> None:
+        """Accept a report that is not an event. The copy of an event is held like the event itself."""
+        value = batch.values[row]
+        if batch.cause is Cause.INTEGRITY and active.seen and active.seen[0] != value:
+            active.announced = batch.monotonic_ns, value
+        if is_copy_of_misdated(batch, quality) and self._backlog.hold(
+            active, value, quality, age_ns=None, now_ns=self._clock.monotonic_ns()
+        ):
+            return
+        self._accept(active, value, quality, report)
 
     def _accept_event(self, active: ActiveRoute, batch: Batch, row: int, quality: Quality) -> None:
         """Accept an event. One from the past, or one that was sent before, only tells the state."""
@@ -266,6 +276,8 @@ class Bridges(FlowService[BridgePlan]):
         is_copy |= active.announced == (batch.monotonic_ns, value)
         active.event_ns, active.announced = time_ns or active.event_ns, None
         age_ns = 0 if time_ns is None else batch.received_ns - time_ns
+        if batch.monotonic_ns:  # its driver may have held it
+            age_ns += self._clock.monotonic_ns() - batch.monotonic_ns
         if not self._backlog.hold(active, value, quality, age_ns=age_ns, now_ns=self._clock.monotonic_ns()):
             self._accept(active, value, quality, Report.STATE if is_copy else Report.EVENT)
 

@@ -22,19 +22,36 @@ def split(batch: Batch, older: list[int], displaced: list[int]) -> list[Batch]:
     """Return the older events, a copy of the displaced rows with the gateway's time, and the current rows.
 
     Without the copy, the history of the present would go on showing the previous value as good.
+    A sequence of events is divided so that no copy overtakes an earlier change.
     """
     parts: list[Batch] = []
     if older:
         parts.append(history := select_rows(batch, older))
         history.cause, history.is_late = Cause.HISTORY, True
-    if displaced:
-        parts.append(copy := with_gateway_time(batch, displaced))
-        copy.quality = pack_column([q.worst(quality, UNCERTAIN_TIME) for quality in copy.quality_column()])
-    if not older:
-        parts.append(batch)
-    elif rest := sorted(set(range(len(batch.values))).difference(older)):
-        parts.append(select_rows(batch, rest))
+    current, copied = sorted(set(range(len(batch.values))).difference(older)), set(displaced)
+    is_sequence = batch.kind is Kind.EVENT and batch.cause is Cause.EVENT and not batch.is_retained
+    groups: list[list[int]] = []
+    for row in current:
+        if not groups or (is_sequence and row in copied and groups[-1][-1] not in copied):
+            groups.append([])
+        groups[-1].append(row)
+    for rows in groups:
+        if copied_rows := [row for row in rows if row in copied]:
+            parts.append(copy := with_gateway_time(batch, copied_rows))
+            copy.quality = pack_column(
+                [q.worst(quality, UNCERTAIN_TIME) for quality in copy.quality_column()]
+            )
+        parts.append(batch if len(rows) == len(batch.values) else select_rows(batch, rows))
     return parts
+
+
+def is_copy_of_misdated(batch: Batch, quality: q.Quality) -> bool:
+    """Return whether a value with this quality has the gateway's time instead of a wrong one; see `split`."""
+    return (
+        batch.cause is Cause.INTEGRITY
+        and batch.source_time_ns is None
+        and quality & (q.CLOCK_NOT_SYNCHRONISED | q.STALE) == q.CLOCK_NOT_SYNCHRONISED
+    )
 
 
 def mark_device_times_uncertain(batch: Batch) -> None:

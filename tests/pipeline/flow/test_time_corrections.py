@@ -113,3 +113,21 @@ def test_a_value_is_good_in_the_history_after_a_restart_during_an_outage(is_lost
     assert site.stored_records()[-1][:3] == (42, 0, site.now if is_lost else at)
     site.event(7, at, column=1)
     assert not list(site.hub.counts())
+
+
+@pytest.mark.parametrize("column", [0, 1])
+def test_the_copy_of_a_misdated_event_does_not_overtake_earlier_events(column: int) -> None:
+    site = Site()
+    site.put((0, 0, site.now), (1, 0, site.now))
+    site.wait(1)
+    site.put((column, 1, site.now), (0, 2, site.now + HOUR), (0, 3, site.now + HOUR + S))
+    assert [value for *_, batch in site.rig.journal.records for value in batch.values] == [0, 0, 1, 2, 2, 3]
+
+
+def test_misdated_events_of_several_tags_change_them_in_order() -> None:
+    site = Site()
+    site.put((0, 0, site.now), (1, 0, site.now))
+    site.wait(1)
+    site.put(*[(column, value, site.now + HOUR + value) for value, column in enumerate((0, 0, 1), 1)])
+    values = [value for *_, batch in site.rig.journal.records for value in batch.values]
+    assert values == sorted(values)
