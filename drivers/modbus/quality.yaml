@@ -76,7 +76,8 @@ faults:
   with three of 32 slaves dead on one serial line, the others keep 95 % of their rate: {status: done, proof: [tests/drivers/modbus/test_line_sharing.py]}
   frames that an adapter delivers in chunks: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_chunks.py]}
   an echo that follows noise: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_echo.py]}
-  the echo of a write before the first read, if `echo` is not set: {status: exempt, why: "request and response of functions 5 and 6 are identical, so only the setting tells an echo from a frame"}
+  a server does not execute its own first response, if `echo` is not set: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_unknown_echo.py]}
+  a client recognises the echo of a write before the first read, if `echo` is not set: {status: exempt, why: "request and response of functions 5 and 6 are identical, so only the setting tells an echo from a frame"}
   noise, truncated frames and late responses on a serial line: {status: done, proof: [tests/drivers/modbus/wire/test_wire_rtu.py, tests/drivers/modbus/wire/test_wire_ascii.py, tests/drivers/modbus/wire/test_wire_line_client.py]}
   a response later than twice its timeout, during a request of the same shape to the same slave: {status: exempt, why: "serial lines have no transaction identifiers; the only protection is a timeout longer than the slave's longest delay"}
   a device that responds but has stopped working is stale: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
@@ -91,7 +92,7 @@ writing:
   writes are never retried blindly: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
   command addresses and pairs of coils: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
   read-modify-write on a device that applies writes late: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
-  read-modify-write just after a restart of the gateway: {status: todo, why: "recent writes are not stored, so a bit that the device has confirmed but does not show yet is written back with its old value; `bit_write: mask` is not affected"}
+  read-modify-write just after a restart of the gateway: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
   a pulse ends after an outage, an inhibit, a reload or a kill: {status: done, proof: [tests/drivers/modbus/test_pulses.py]}
   another gateway of a cluster ends a pulse: {status: todo, why: "the end is stored only on the gateway that began the pulse"}
   only the written tag is read after a write: {status: todo, why: "the device's whole scan class is read"}
@@ -126,6 +127,7 @@ tools:
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance:
+  inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: &no-time {status: exempt, why: "a response has no timestamp; values always get the gateway's time"}
   gateway-time: *no-time
   event-order: {status: exempt, why: "devices are polled and send no events"}

@@ -28,7 +28,7 @@ _FAST_SILENCE_NS: Final = 1_750_000
 _ASCII_CHARACTER_TIMEOUT_NS: Final = 1_000_000_000  # inter-character timeout, §2.5.2.1
 LATENCY_NS: Final = 20_000_000  # USB adapters deliver bytes every 16 ms, plus scheduling delay
 TCP_SEGMENT_TIMEOUT_NS: Final = 100_000_000  # usual maximum between two TCP segments of one frame
-_LATENCY_TIMER_NS: Final = 300_000_000  # the latency timer of a USB adapter can be set as high as 255 ms
+LATENCY_TIMER_NS: Final = 300_000_000  # the latency timer of a USB adapter can be set as high as 255 ms
 _TCP_CHUNK_GAP_NS: Final = 3_000_000_000  # the baud rate is unknown; enough for 256 bytes at 1200 baud
 
 
@@ -81,7 +81,7 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
             silence_ns=silence_ns if is_rtu else 0,
             patience_ns=silence_ns + latency_ns if is_rtu else max(_ASCII_CHARACTER_TIMEOUT_NS, latency_ns),
             chunk_gap_ns=mode.size(PDU_SIZE_MAX) * character_ns
-            + max(latency_ns, _LATENCY_TIMER_NS if is_rtu else _ASCII_CHARACTER_TIMEOUT_NS),
+            + max(latency_ns, LATENCY_TIMER_NS if is_rtu else _ASCII_CHARACTER_TIMEOUT_NS),
             quiet_ns=silence_ns + latency_ns,
             turnaround_ns=turnaround_ns,
         )

@@ -18,6 +18,7 @@ from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.line import ADDRESS_MAX, BROADCAST, Echo, Framer, Mode, Timing, framer
 from drivers.modbus.wire.pdu import EXCEPTION_FLAG, PDU_SIZE_MAX, ExceptionCode
 from drivers.modbus.wire.pdu_size import is_multiple_write, request_size
+from drivers.modbus.wire.possible_echo import PossibleEcho
 from drivers.modbus.wire.respond import DeferredResponse, Reply
 from drivers.modbus.wire.rtu import Frame, FrameKinds
 from drivers.modbus.wire.server import DEFERRED_MAX, QUEUED_BYTES_MAX, Indication
@@ -89,6 +90,7 @@ class LineServerSession:
         self._framer: Final[Framer] = framer(mode, FrameKinds.ALL, self.counters, own=local_units)
         self._framer.expect(bytes((unit,)) for unit in local_units[1:])
         self._echo: Final = Echo(self.counters, is_expected=has_echo)
+        self._possible_echo = PossibleEcho(mode, timing)
         self._slots: deque[_Slot] = deque()  # at most QUEUED_MAX
         self._clear_ns = 0
         self._last_received_ns = 0
@@ -105,6 +107,7 @@ class LineServerSession:
         self._last_received_ns, self._is_paused = now_ns, False
         self._clear_ns = max(self._clear_ns, now_ns + self._timing.silence_ns)
         self._is_send_signalled = False
+        self._possible_echo.received(len(data))
         data = self._echo.strip(data)
         frames: list[Frame] = []
         errors = self.counters.check_errors
@@ -137,6 +140,7 @@ class LineServerSession:
             self._echo.sent(
                 frame, is_unlike_answer=size_as_request > 0 and size_as_request != len(slot.answer)
             )
+            self._possible_echo.sent((slot.unit, slot.answer), now_ns)
             self._clear_ns = now_ns + len(frame) * timing.character_ns + timing.silence_ns
             out.append(frame)
         return out
@@ -149,6 +153,7 @@ class LineServerSession:
         """Discard partial frames and unsent responses after the line is lost."""
         self._framer.clear()
         self._echo.clear()
+        self._possible_echo = PossibleEcho(self._mode, self._timing)
         self._slots.clear()
         self._clear_ns = 0
         return []
@@ -195,6 +200,9 @@ class LineServerSession:
             self._station.count_bad_frame()
         indications: list[Indication] = []
         for unit, pdu in frames:
+            if not self.has_echo and self._possible_echo.consume((unit, pdu), self._last_received_ns):
+                self.counters.echoes += 1
+                continue
             # on a serial bus: a new frame arrived before the response was sent
             if self._timing.character_ns and self._slots:
                 self.counters.late += len(self._slots)
