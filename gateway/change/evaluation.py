@@ -51,8 +51,13 @@ class Verdict(msgspec.Struct, frozen=True):
 class ChangeEvaluation:
     """Evaluates a change by measuring how long the gateway is as healthy as its baseline."""
 
-    def __init__(self, baseline: Baseline, *, healthy_s: float, patience_s: float, now_s: float) -> None:
-        """The gateway must become healthy within `patience_s`, and then be healthy for `healthy_s`."""
+    def __init__(
+        self, baseline: Baseline, *, healthy_s: float, patience_s: float, now_s: float, run: str = ""
+    ) -> None:
+        """The gateway must become healthy within `patience_s`, and then be healthy for `healthy_s`.
+
+        `run` is the run that must last; by default, that of the first snapshot.
+        """
         self._baseline: Final = baseline
         self._uplinks: Final = UplinkComparison(baseline)
         self._unhealthy_tolerance_s: Final = max(UNHEALTHY_TOLERANCE_S_MIN, healthy_s / 10)
@@ -64,7 +69,7 @@ class ChangeEvaluation:
         self._proven_healthy_s = math.inf  # when it had been healthy for long enough
         self._has_been_healthy = False
         self._was_healthy = False  # in the last snapshot
-        self._run = ""
+        self._run = run
         self._waived: Final[set[str]] = set()
         self._counters: dict[str, int] = {}
         self._progress: Final[Counter[str]] = Counter()

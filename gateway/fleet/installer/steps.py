@@ -28,6 +28,7 @@ from gateway.fleet.report import Phase
 POLL_INTERVAL_S: Final = 1.0  # minimum interval between snapshots of the gateway
 POLL_TIME_FRACTION: Final = 0.05  # maximum fraction of time spent on snapshots, which are slow with many tags
 POLL_INTERVAL_S_MAX: Final = 10.0
+_RELOADED_KINDS: Final = ("configuration", "maps")
 
 
 class Steps:
@@ -45,6 +46,8 @@ class Steps:
         self._progress: Final = progress
         self._kinds: Final = kinds
         self._rollback_requested_by: Final = order_to_go_back
+        # The run that was told to reload. It is not recorded, because probation restarts after a power cut.
+        self._reloaded_run = ""
 
     def finish(self) -> None:
         """Run steps until the job has ended.
@@ -87,12 +90,15 @@ class Steps:
             raise
 
     def _switch(self, job: Job) -> None:
+        is_reload = job.version.installed.kind in _RELOADED_KINDS and not job.switch.needs_restart
+        snapshot, _ = self._snapshot() if is_reload and not job.is_undoing else (None, "")
+        self._reloaded_run = "" if snapshot is None else snapshot.run
         ending_run = self._apply(job, job.switch)
         self._report_phase(job, "watching", job=_replace_job(job, step="watch", ending_run=ending_run))
 
     def _watch(self, job: Job) -> None:
         watch_s = 0 if job.is_undoing else job.version.policy.watch_s
-        verdict = self._evaluate_health(job, job.switch, watch_s)
+        verdict = self._evaluate_health(job, job.switch, watch_s, run=self._reloaded_run)
         if verdict is None:
             self.start_rollback(job, f"requested by {self._rollback_requested_by(job)}", is_ordered=True)
         elif not verdict.reason or (job.is_undoing and verdict.may_be_outside):
@@ -163,13 +169,15 @@ class Steps:
         self._kind_of(job).apply(job.version.installed.name, switch, on_progress)
         return "" if snapshot is None else snapshot.run
 
-    def _evaluate_health(self, job: Job, switch: Switch, healthy_s: float) -> Verdict | None:
+    def _evaluate_health(
+        self, job: Job, switch: Switch, healthy_s: float, *, run: str = ""
+    ) -> Verdict | None:
         """Monitor the gateway with `switch.after` and return the verdict, or None if a rollback
         is requested.
         """
         machine, timeout_s = self._machine, health_timeout_for(job.version.policy.watch_s)
         probation = ChangeEvaluation(
-            job.baseline, healthy_s=healthy_s, patience_s=timeout_s, now_s=machine.monotonic_s()
+            job.baseline, healthy_s=healthy_s, patience_s=timeout_s, now_s=machine.monotonic_s(), run=run
         )
         while not (job.step == "watch" and not job.is_undoing and self._rollback_requested_by(job)):
             started_s = machine.monotonic_s()

@@ -27,7 +27,6 @@ from tests.dead_port import dead_port
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
 from tests.system.waiting import until
-from tests.timeouts import Deadline
 
 
 def configure(folder, **sections):
@@ -182,9 +181,6 @@ def test_a_fleet_installs_a_configuration_and_rolls_it_back_after_a_crash(tmp_pa
         until(lambda: phases() == ["kept"], lambda: container.log, within_s=60)
         number = offer("3", 3600)
         container.wait_for_log("configuration applied", 2)
-        container.wait_for_log("update: watching", 2)
-        first_poll = Deadline(2)  # the installer notices a restart only of a run that it has seen
-        until(first_poll.has_expired, "the installer has polled the gateway")
         os.kill(container.child("--console"), signal.SIGKILL)
         until(lambda: site.update(number).phase == "failed", lambda: container.log, within_s=60)
         assert "program=fleet-agent" in container.log

@@ -85,6 +85,14 @@ def test_restart_during_probation_rolls_back_without_the_inbox(site: SimulatedSi
     assert site.configure(devices=MORE).reason == "the gateway stopped and was restarted"
 
 
+def test_a_crash_before_the_first_poll_rolls_back(site: SimulatedSite) -> None:
+    before = site.files()
+    site.gateway.reload = site.gateway.restart  # the reload ends the process, and systemd starts another
+    update = site.configure(devices=MORE)
+    assert (update.phase, update.reason) == ("failed", "the gateway stopped and was restarted")
+    assert site.files() == before
+
+
 @pytest.mark.parametrize("after_s", [20, 100])
 @pytest.mark.integration
 def test_server_can_roll_back_during_and_after_probation(site: SimulatedSite, after_s: int) -> None:
