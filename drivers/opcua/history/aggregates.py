@@ -15,6 +15,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Point
 from gateway.core.samples import Sample
 from gateway.core.time_functions import Function
+from gateway.core.wide_sum import WideSum
 from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.journal.span_summary import Summary, is_usable, to_number
 
@@ -46,10 +47,10 @@ class RawSummary(Summary):
         self.opening: Sample | None = None  # the first value in effect, starting at `opening_ns`
         self.opening_ns = 0
         self.numbers = 0  # count of good raw numbers, followed by their sum, minimum and maximum
-        self.total = 0.0
+        self.total = WideSum()
         self.low: float = 0.0
         self.high: float = 0.0
-        self.slope_area = 0.0  # like `area`, but interpolated linearly between consecutive good values
+        self.slope_area = WideSum()  # value times ns, interpolated linearly between consecutive good values
 
     def record(self, sample: Sample, *, is_late: bool) -> None:
         """Add a raw value that was recorded in the interval."""
@@ -57,7 +58,8 @@ class RawSummary(Summary):
         self._add_raw(sample, sample)
         number = to_number(sample.value)
         if number is not None and is_usable(sample):
-            self._add_numbers(1, number, number, number)
+            self._add_numbers(1, number, number)
+            self.total.add(number)
 
     def hold(self, sample: Sample, start_ns: int, end_ns: int, following: Sample | None) -> None:
         """Account for `sample` being in effect from `start_ns` to `end_ns`.
@@ -76,8 +78,9 @@ class RawSummary(Summary):
             and (target := to_number(following.value)) is not None
         ):
             middle_ns = (start_ns + end_ns - 2 * sample.time_ns) / 2
-            number += (target - number) * middle_ns / (following.time_ns - sample.time_ns)
-        self.slope_area += number * (end_ns - start_ns)
+            half_rise = (target / 2 - number / 2) * (middle_ns / (following.time_ns - sample.time_ns))
+            number = 2 * (number / 2 + half_rise)  # halves cannot overflow
+        self.slope_area.add(number, end_ns - start_ns)
 
     def join(self, later: Self) -> None:
         """Merge the summary of a later period into this one."""
@@ -85,10 +88,11 @@ class RawSummary(Summary):
         if later.earliest is not None and later.latest is not None:
             self._add_raw(later.earliest, later.latest)
         if later.numbers:
-            self._add_numbers(later.numbers, later.total, later.low, later.high)
+            self._add_numbers(later.numbers, later.low, later.high)
+            self.total.join(later.total)
         if self.opening is None:
             self.opening, self.opening_ns = later.opening, later.opening_ns
-        self.slope_area += later.slope_area
+        self.slope_area.join(later.slope_area)
 
     def _add_raw(self, earliest: Sample, latest: Sample) -> None:
         if self.earliest is None or earliest.time_ns < self.earliest.time_ns:
@@ -96,13 +100,12 @@ class RawSummary(Summary):
         if self.latest is None or latest.time_ns >= self.latest.time_ns:
             self.latest = latest
 
-    def _add_numbers(self, count: int, total: float, low: float, high: float) -> None:
+    def _add_numbers(self, count: int, low: float, high: float) -> None:
         if not self.numbers or low < self.low:
             self.low = low
         if not self.numbers or high > self.high:
             self.high = high
         self.numbers += count
-        self.total += total
 
 
 class Interval(NamedTuple):
@@ -225,11 +228,11 @@ def _interpolative(interval: Interval) -> DataValue:
 
 AGGREGATES: Final[dict[int, Aggregate]] = {
     2341: _interpolative,
-    2342: _of_raw(lambda summary: summary.total / summary.numbers),  # Average
-    2343: _of_time(lambda summary: summary.slope_area / summary.number_ns),  # TimeAverage
-    11285: _of_time(lambda summary: summary.area / summary.number_ns),  # TimeAverage2
-    2344: _of_time(lambda summary: summary.slope_area / NS_PER_S),  # Total
-    11304: _of_time(lambda summary: summary.area / NS_PER_S),  # Total2
+    2342: _of_raw(lambda summary: summary.total.divided_by(summary.numbers)),  # Average
+    2343: _of_time(lambda summary: summary.slope_area.divided_by(summary.number_ns)),  # TimeAverage
+    11285: _of_time(lambda summary: summary.area_per(summary.number_ns)),  # TimeAverage2
+    2344: _of_time(lambda summary: summary.slope_area.divided_by(NS_PER_S)),  # Total
+    11304: _of_time(lambda summary: summary.area_per(NS_PER_S)),  # Total2
     2346: _of_raw(lambda summary: summary.low),  # Minimum
     2347: _of_raw(lambda summary: summary.high),  # Maximum
     11286: _of_numbers(lambda summary: summary.minimum),  # Minimum2

@@ -221,7 +221,7 @@ class Track:
             not_good=summary.not_good,
             minimum=summary.minimum,
             maximum=summary.maximum,
-            mean=summary.area / summary.number_ns if summary.number_ns else None,
+            mean=summary.area_per(summary.number_ns) if summary.number_ns else None,
             first=summary.first if summary.count else summary.held,
             last=summary.last if summary.count else summary.held,
             good=1.0 if good_ns >= length_ns > 0 else min(1.0, good_ns / max(1, length_ns)),

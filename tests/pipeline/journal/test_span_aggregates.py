@@ -35,6 +35,20 @@ def test_pages_of_local_days() -> None:
     assert {(day.mean, day.first, day.last, day.good) for day in days} == {(7, 7, 7, 1)}
 
 
+@pytest.mark.parametrize(
+    ("values", "mean"),
+    [((1e300, 3e300), 2e300), ((1.7e308,), 1.7e308), ((1e300, 6.0, -1e300), 2), ((1e-300, 3e-300), 2e-300)],
+)
+def test_the_mean_of_extreme_values(values: tuple[float, ...], mean: float) -> None:
+    past = HistoryModel()
+    start_ns = past.clock.wall_ns()
+    for value in values * 20:
+        past.put(FAN, (value,))
+        past.wait(S)
+    [span] = spans(past, start_ns, 60)
+    assert span.mean == pytest.approx(mean, rel=1e-15, abs=0)
+
+
 def test_a_counter_continues_from_before_a_restart_and_the_query() -> None:
     past = HistoryModel()
     past.put(FAN, (10.0,))

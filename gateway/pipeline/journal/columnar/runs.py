@@ -16,12 +16,12 @@ from operator import mul, sub
 from typing import Final
 
 from gateway.core.quality import Quality, is_good, of_value
+from gateway.core.wide_sum import LARGE
 from gateway.pipeline.journal.buckets import LONG_AGO_NS, STEP_NS
 from gateway.pipeline.journal.columnar.slab import Column, Records, Slab, is_ascending
 from gateway.pipeline.journal.span_grid import HOUR_NS
 from gateway.pipeline.journal.span_summary import Elided, exact_sum, is_outage, to_number
 
-_NUMBER_MAX: Final = 1e200  # value times nanoseconds must not overflow
 _ELIDED_MIN: Final = 2  # an aggregate is larger than a single sample
 _ALONE, _NUMBER, _OTHER = range(3)  # kinds of sample; only equal kinds form a run
 
@@ -53,7 +53,7 @@ def _is_one_run(column: Column) -> bool:
     values = column.values
     if not set(map(type, values)) <= {bool, int, float}:
         return False
-    return min(values) > -_NUMBER_MAX and max(values) < _NUMBER_MAX and math.isfinite(sum(values))
+    return min(values) > -LARGE and max(values) < LARGE and math.isfinite(sum(values))
 
 
 def _breaks(slab: Slab, column: Column) -> Iterator[int]:
@@ -92,7 +92,7 @@ def _holds(quality: Quality) -> bool:
 def _kind(value: object) -> int:
     if not isinstance(value, int | float) or value != value:
         return _OTHER
-    return _NUMBER if -_NUMBER_MAX < value < _NUMBER_MAX else _ALONE
+    return _NUMBER if -LARGE < value < LARGE else _ALONE
 
 
 def outline_of(slab: Slab) -> Slab:

@@ -91,8 +91,8 @@ class Client(Session):
         ]
 
 
-def run(scenario, *, bad=(), off_at=None):
-    """Run `scenario` against a journal of fifty values, one per second: 0, 1, 2 …"""
+def run(scenario, *, bad=(), off_at=None, scale=1.0):
+    """Run `scenario` against a journal of fifty values, one per second: 0, 1, 2 … times `scale`."""
 
     async def main():
         past = HistoryModel()
@@ -102,7 +102,7 @@ def run(scenario, *, bad=(), off_at=None):
             if number in bad:
                 past.put(PUMP, (None, 0.0), quality=(q.BAD | q.COMM_LOST, 0))
             else:
-                past.put(PUMP, (float(number), 0.0))
+                past.put(PUMP, (number * scale, 0.0))
             past.wait(S)
         past.bench.journal.commit()
         service = HistoryService(past.bench.journal, clock=past.clock)

@@ -117,6 +117,15 @@ def test_bounds_are_values_before_and_after_range():
     run(scenario)
 
 
+@pytest.mark.parametrize(("aggregate", "mean"), [(AVERAGE, 14.5), (TIME_AVERAGE, 14.5), (SLOPED, 15)])
+def test_averages_of_huge_values_do_not_overflow(aggregate, mean):
+    async def scenario(client):
+        result = await client.read_processed(aggregate, 10, 20, 10)
+        assert client.values(result) == [(10, pytest.approx(mean * 3e306))]
+
+    run(scenario, scale=3e306)
+
+
 def test_read_at_time_returns_preceding_value():
     async def scenario(client):
         times = [client.at(second) for second in (7, 3.5, -1)]
