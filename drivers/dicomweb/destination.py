@@ -21,8 +21,8 @@ from drivers.dicomweb.scratch import Scratch, file_chunks
 from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire.multipart import PART_TAIL, closing_delimiter, part_head
 from drivers.dicomweb.wire.store_response import Summary, describe_failure, summarise
-from gateway.aio.clock import SystemClock
 from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.environment import current_environment
 from gateway.aio.http.async_client import StreamedBody
 from gateway.aio.http.client_session import HttpResponse
 from gateway.client.web_client import LoginError, WebClient
@@ -144,7 +144,8 @@ class StowDestination:
     async def _connect(self) -> WebClient:
         client = self._client
         if client is None:
-            client = await self._thread.run(lambda: create_client(self._model, SystemClock()))
+            clock = current_environment().clock
+            client = await self._thread.run(lambda: create_client(self._model, clock))
             self._client = client
         try:
             await client.connect()

@@ -7,7 +7,6 @@ import errno
 import logging
 import os
 import stat
-import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -15,6 +14,7 @@ from typing import Final, NamedTuple
 
 from drivers.folder.config import FolderSource as FolderSourceModel
 from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.environment import current_environment
 from gateway.config.document_models import SourceModel
 from gateway.core.document_transport import DocumentIntake
 from gateway.core.errors import StorageError
@@ -58,6 +58,7 @@ class FolderSource:
         # the last file that failed to open, and its number of failures
         self._open_failures: tuple[Path | None, int] = (None, 0)
         self._path: Final = Path(model.path)
+        self._clock: Final = current_environment().clock
         self._is_split: Final = model.split
         self._settled_ns: Final = model.settled_ns
         self._match: Final = Where([("name", model.match)])
@@ -145,7 +146,7 @@ class FolderSource:
 
     def _settled_files(self) -> list[_File]:
         """Return the files that have been unchanged for the settling time, oldest first."""
-        now_ns = time.monotonic_ns()
+        now_ns = self._clock.monotonic_ns()
         seen: dict[str, tuple[_File, int]] = {}
         for file in self._files():
             before, since_ns = self._seen.get(file.name, (None, now_ns))

@@ -9,8 +9,8 @@ from drivers.hl7.config import Hl7Destination as Hl7DestinationModel
 from drivers.hl7.connection import ReceiverConnection
 from drivers.hl7.wire.acks import read_application_ack
 from drivers.hl7.wire.header import read_header
-from gateway.aio.clock import SystemClock
 from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.environment import current_environment
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import AcknowledgementMatch, OutgoingDocument
@@ -39,7 +39,8 @@ class Hl7Destination:
         assert isinstance(model, Hl7DestinationModel)
         self._thread: Final = DetachedWorker("documents-hl7")  # reads large messages
         self._connections: Final = [
-            _create_connection(model, self._thread, clock or SystemClock()) for _ in range(model.connections)
+            _create_connection(model, self._thread, clock or current_environment().clock)
+            for _ in range(model.connections)
         ]
 
     @property

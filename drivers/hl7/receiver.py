@@ -22,8 +22,8 @@ from drivers.hl7.wire.acks import (
     make_ack,
 )
 from drivers.hl7.wire.header import MessageHeader
-from gateway.aio.clock import SystemClock
 from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.environment import current_environment
 from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium
 from gateway.aio.pump import Owner
 from gateway.aio.read_ahead import ReadAheadBudget
@@ -95,7 +95,7 @@ class Hl7Receiver:
         )
         self.thread: Final = DetachedWorker("hl7-in")  # starts with the first large frame
         self._peer_log: Final = PeerLog()
-        self._clock: Final = clock or SystemClock()
+        self._clock: Final = clock or current_environment().clock
         # start from the time, so that IDs stay unique after a restart
         self._numbers: Final = count(self._clock.wall_ns() // 1_000_000)
 

@@ -9,7 +9,7 @@ from typing import Final, cast
 
 from drivers.logix.wire.frames import format_frame
 from drivers.logix.wire.session import Session
-from gateway.aio.clock import SystemClock
+from gateway.aio.environment import current_environment
 from gateway.aio.pump import CLOSED_BY_PEER, Receiver, Traffic, explain
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError, RemoteProtocolError
@@ -22,7 +22,7 @@ class Monitor:
     """The counters and the frame log of a link, over all its connections."""
 
     def __init__(self, clock: Clock | None = None, traffic: Traffic | None = None) -> None:
-        self.clock: Final = clock or SystemClock()
+        self.clock: Final = clock or current_environment().clock
         self.traffic: Final = traffic or Traffic()
         self.counts: Final = Counter[str]()
         self.frames: Final = FrameLog(format_frame)

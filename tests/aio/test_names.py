@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import socket
 import threading
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Iterator
 
 import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.dns_lookup import Lookup
 from gateway.aio.endpoint import Endpoint
+from gateway.aio.environment import Environment
 from gateway.aio.loop import loop_factory
 from gateway.aio.tcp import TcpOpener
 from tests.aio.memory import until
@@ -22,33 +22,31 @@ from tests.timeouts import scaled_timeout
 LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
 
 
-class NameServer:
-    """A fake `socket.getaddrinfo`. Names that end in `.slow` wait for `gate`."""
+class NameServer(Environment):
+    """Names that end in `.slow` wait for `gate`."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self) -> None:
+        super().__init__()
         self.queries: list[str] = []
         self.gate = threading.Event()
-        self._real = socket.getaddrinfo
-        monkeypatch.setattr(socket, "getaddrinfo", self._resolve)
 
-    def _resolve(self, host: str, port: int, *more: Any, **named: Any) -> Any:
+    def resolve(self, host: str, port: int) -> list[str]:
         self.queries.append(host)
         if host.endswith(".slow"):
             self.gate.wait(scaled_timeout(8))
-            return self._real("127.0.0.1", port, *more, **named)
+            return ["127.0.0.1"]
         if host.endswith(".none"):
             raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
         if host.endswith(".two"):  # nothing listens on the first address
-            return [
-                *self._real("127.0.0.2", port, *more, **named),
-                *self._real("127.0.0.1", port, *more, **named),
-            ]
-        return self._real(host, port, *more, **named)
+            return ["127.0.0.2", "127.0.0.1"]
+        return super().resolve(host, port)
 
 
 @pytest.fixture
-def names(monkeypatch: pytest.MonkeyPatch) -> NameServer:
-    return NameServer(monkeypatch)
+def names() -> Iterator[NameServer]:
+    server = NameServer()
+    with server.as_current():
+        yield server
 
 
 @LOOPS

@@ -16,7 +16,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gateway.aio.environment import current_environment
+from gateway.aio.clock import SystemClock
+from gateway.aio.environment import Environment
 from gateway.aio.threads import Worker
 from gateway.api import http, http_connection
 from gateway.api.http import HttpServer
@@ -394,9 +395,10 @@ def test_arbitrary_bytes_cause_only_responses_or_a_close(data: bytes, cut: int) 
     asyncio.run(main())
 
 
-def test_pipelined_requests_do_not_starve_other_callbacks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pipelined_requests_do_not_starve_other_callbacks() -> None:
     ticks = itertools.count(step=1_000_000)  # each clock reading takes a millisecond
-    monkeypatch.setattr(current_environment().clock, "monotonic_ns", ticks.__next__)
+    clock = SystemClock()
+    clock.monotonic_ns = ticks.__next__
 
     async def main() -> None:
         worker = Worker("http")
@@ -409,7 +411,8 @@ def test_pipelined_requests_do_not_starve_other_callbacks(monkeypatch: pytest.Mo
         connection.connection_lost(None)
         worker.close()
 
-    asyncio.run(main())
+    with Environment(clock=clock).as_current():
+        asyncio.run(main())
 
 
 async def until(true: Callable[[], bool]) -> None:

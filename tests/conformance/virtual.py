@@ -9,11 +9,10 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from driver_conformance import check_law
-from gateway.aio.clock import SystemClock
 from gateway.aio.environment import Environment
+from tests.disk.small import SmallDisk
 from tests.simulation.gateway.threads import SocketEnvironment
 from tests.torture.plant_surroundings import VirtualClock
-from tests.torture.virtual import SmallDisk
 from tests.virtual_time import Outside, run
 
 
@@ -31,13 +30,11 @@ def check_in_virtual_time(law, adapter_class):
         await check_law(law, adapter_class, clock=clock)
 
     with (
-        LawEnvironment(filesystem=SmallDisk()).as_current(),
+        LawEnvironment(clock=clock, filesystem=SmallDisk()).as_current(),
         patch("socket.create_connection", partial(connect_without_delay, socket.create_connection)),
         patch(
             "drivers.can.bus.library.time", SimpleNamespace(monotonic=time.monotonic, sleep=lambda _s: None)
         ),
-        patch("drivers.can.bus.adapter_readers.time", SimpleNamespace(time_ns=clock.wall_ns)),
-        patch.multiple(SystemClock, wall_ns=clock.wall_ns, monotonic_ns=clock.monotonic_ns),
     ):
         run(main(), limit_ns=3600 * 10**9, outside=Outside.LOOPBACK)
 

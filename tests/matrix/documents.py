@@ -72,10 +72,6 @@ class FolderPlant(Plant):
         config["documents"]["routes"][0]["from"].append("inbox")
         return config
 
-    async def _start_peers(self, stack: contextlib.AsyncExitStack) -> None:
-        await super()._start_peers(stack)
-        stack.enter_context(patch("drivers.folder.source.time", self._clock))
-
     async def _block(self, component: str, fault: Fault, repairs: contextlib.AsyncExitStack) -> None:
         if fault is Fault.REFUSE:
             self._mount.unlink()

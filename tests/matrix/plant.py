@@ -19,7 +19,6 @@ from click.testing import CliRunner
 
 from drivers.hl7.connection import ReceiverConnection
 from drivers.hl7.documents import Hl7Documents
-from gateway.aio.clock import SystemClock
 from gateway.aio.supervisor import Supervisor
 from gateway.cli.main import cli
 from gateway.config.load import load
@@ -28,6 +27,7 @@ from gateway.features.alarms.notifications import delivery
 from gateway.features.demo.ports import free_port
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
+from tests.disk.small import SmallDisk
 from tests.matrix import peers
 from tests.matrix.fault_proxy import GARBAGE, FaultProxy, trickle
 from tests.matrix.rows import Fault
@@ -39,7 +39,6 @@ from tests.torture.plant_surroundings import (
     VirtualClock,
     _in_real_time,
 )
-from tests.torture.virtual import SmallDisk
 
 SLOW_COMMIT_S: Final = 5.0
 HL7_SOURCES: Final = ("ward", "lab", "inbox")
@@ -85,8 +84,10 @@ class _JournalDisk(SmallDisk):
 
 
 class _PlantEnvironment(SocketEnvironment):
-    def __init__(self, disk: SmallDisk, fault_of: Callable[[LoopThread], Fault | None]) -> None:
-        super().__init__(filesystem=disk)
+    def __init__(
+        self, clock: VirtualClock, disk: SmallDisk, fault_of: Callable[[LoopThread], Fault | None]
+    ) -> None:
+        super().__init__(clock=clock, filesystem=disk)
         self._fault_of = fault_of
 
     def delay_s(self, thread: LoopThread) -> float:
@@ -259,9 +260,8 @@ class Plant:
             spawn(supervisor, name, partial(self._run_crashable, name, run))
 
         with (
-            _PlantEnvironment(self._disk, self._fault_of).as_current(),
+            _PlantEnvironment(self._clock, self._disk, self._fault_of).as_current(),
             patch.object(delivery, "_in_thread", _in_real_time(delivery._in_thread)),
-            patch.multiple(SystemClock, wall_ns=self._clock.wall_ns, monotonic_ns=self._clock.monotonic_ns),
             patch.object(Supervisor, "spawn", spawn_crashable),
         ):
             yield

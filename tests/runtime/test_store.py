@@ -90,12 +90,17 @@ def test_values_that_are_only_in_memory_are_not_reported_as_committed(run: Run) 
     assert run.on_disk() == [3]
 
 
-def test_low_memory_spills_immediately(
-    run: Run, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    spool, available = run.store.spool, [LOW_MEMORY_BYTES]
+def test_low_memory_spills_immediately(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    available = [LOW_MEMORY_BYTES]
+
+    class SmallMachine(Environment):
+        def available_memory_bytes(self) -> int:
+            return available[0]
+
+    with SmallMachine().as_current():
+        run = Run(tmp_path)
+    spool = run.store.spool
     assert spool is not None
-    monkeypatch.setattr(Environment, "available_memory_bytes", lambda _: available[0])
     run.store.maintain()
     assert len(spool) == 3
     available[0] = LOW_MEMORY_BYTES - 1

@@ -17,9 +17,10 @@ from tests.firmware_bridge.damage import damaged_messages
 from tests.firmware_bridge.damaged_responses import damaged_responses
 from tests.peers import mosquitto
 from tests.system.waiting import ROOT, Background
+from tests.torture.growth import SoakResult
 from tests.torture.kills import BROKER, Campaign
+from tests.torture.leaks import soak
 from tests.torture.plant_soak import soak_plant
-from tests.torture.soak import SoakResult, soak
 
 LONG_FORM_KILLS = 100  # from this many kills on, every kill point must be hit
 

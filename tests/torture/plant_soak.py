@@ -8,11 +8,8 @@ It runs `configs/plant` with the simulators and the checker of `gateway demo pla
 from __future__ import annotations
 
 import asyncio
-import gc
 import logging
-import os
 import random
-import sys
 import tempfile
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable
@@ -34,9 +31,9 @@ from gateway.features.demo.whole_plant.simulators import simulators_of
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
+from tests.disk.small import SmallDisk
+from tests.torture.growth import HOUR_NS, WARM_UP, Sample, SoakResult, growth, minimum_counts, process_counts
 from tests.torture.plant_surroundings import IS_SPARED, Broker, FailingNetwork, VirtualClock, stand_ins
-from tests.torture.soak import HOUR_NS, WARM_UP, Sample, SoakResult, growth, minimum_counts
-from tests.torture.virtual import SmallDisk
 from tests.virtual_time import Outside, run
 
 STEP_NS: Final = 300 * 10**9
@@ -279,24 +276,17 @@ class PlantSoak:
         return Sample(hour, await minimum_counts(self._count))
 
     def _count(self) -> dict[str, int]:
-        loop: Any = asyncio.get_running_loop()
         files = [path for path in self._state.rglob("*") if path.is_file() and "audit" not in path.parts]
         sizes = Counter[bool]()
         for path in files:
             sizes["documents" in path.relative_to(self._state).parts] += path.stat().st_size
         counts = {
-            "tasks": len(asyncio.all_tasks()),
-            "timers": len([timer for timer in loop._scheduled if not timer.cancelled()]),
-            "open files": len(os.listdir("/proc/self/fd")),  # noqa: PTH208 - counted at once
             "journal_bytes": sizes[False],
             "document_bytes": sizes[True],
             "files": len(files),
         }
         del files
-        gc.collect()
-        counts["objects"] = len(gc.get_objects())
-        counts["blocks"] = sys.getallocatedblocks()
-        return counts
+        return counts | process_counts(asyncio.get_running_loop())
 
 
 def soak_plant(days: float, *, seed: int, say: Callable[[str], None]) -> SoakResult:

@@ -26,11 +26,11 @@ from drivers.can.bus.interface import BusReport, FramesCallback
 from drivers.can.models import CanLink
 from drivers.dicom.process import DicomProcess
 from drivers.s7.client import S7Client
-from gateway.aio.clock import SystemClock
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
+from tests.disk.small import SmallDisk
+from tests.runtime.virtual_site import packet_size, varint_size
 from tests.simulation.gateway.threads import SocketEnvironment
-from tests.torture.virtual import SmallDisk, packet_size, varint_size
 from tests.virtual_time import START_NS
 
 HOUSEKEEPING_S: Final = 120.0
@@ -228,12 +228,11 @@ def stand_ins(disk: SmallDisk, clock: Clock) -> Iterator[None]:
     real = ((DicomProcess, "start"), (DicomProcess, "request"), (S7Client, "open"), (S7Client, "_request"))
     with contextlib.ExitStack() as stack:
         for change in (
-            SocketEnvironment(filesystem=disk).as_current(),
+            SocketEnvironment(clock=clock, filesystem=disk).as_current(),
             patch("drivers.can.driver.open_bus", functools.partial(_open_bus, clock)),
             patch("asyncio.sleep", _sleep_longer),
             *(patch(name, round(HOUSEKEEPING_S * 1e9)) for name in HOUSEKEEPING_TIMERS),
             patch("drivers.opcua.client.session.SESSION_TIMEOUT_MS", 240_000),  # shorter than a scan
-            patch.multiple(SystemClock, wall_ns=clock.wall_ns, monotonic_ns=clock.monotonic_ns),
             *(patch.object(owner, name, _in_real_time(getattr(owner, name))) for owner, name in real),
         ):
             stack.enter_context(change)

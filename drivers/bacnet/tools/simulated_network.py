@@ -21,7 +21,7 @@ from drivers.bacnet.wire.frames import (
     decode_frame,
     encode_frame,
 )
-from gateway.aio.clock import SystemClock
+from gateway.aio.environment import current_environment
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import LinkError, RemoteProtocolError
 
@@ -45,7 +45,7 @@ class SimulatedNetwork:
         self.send: Callable[[bytes, tuple[str, int]], None] = self._send_datagram
         self.foreign_devices: Final[dict[tuple[str, int], int]] = {}  # → end of the registration
         self.malformed = 0  # datagrams that were ignored
-        self._clock: Final = clock or SystemClock()
+        self._clock: Final = clock or current_environment().clock
         self._clients: Final[dict[tuple[str, int], int]] = {}
         self._sockets: Final[list[socket.socket]] = []
         for device in devices:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 import select
 import socket
-import time
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
@@ -27,6 +26,7 @@ from drivers.can.wire.frame import (
     STANDARD_MASK,
     Frame,
 )
+from gateway.aio.environment import current_environment
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import LinkError
 
@@ -78,6 +78,7 @@ class MessageReader:
     def __init__(self, bus: can.BusABC) -> None:
         self.unreadable = 0
         self._receive: Final = bus.recv
+        self._wall_ns: Final = current_environment().clock.wall_ns
 
     def read(self, wait_s: float) -> list[Frame]:
         """Return all available frames, waiting at most `wait_s` for the first one."""
@@ -99,7 +100,7 @@ class MessageReader:
                 raise LinkError("the adapter delivers only corrupt frames")
         if not messages:
             return []
-        offset_ns = time.time_ns() - int(messages[-1].timestamp * 1e9)
+        offset_ns = self._wall_ns() - int(messages[-1].timestamp * 1e9)
         if abs(offset_ns) < _CLOCKS_APART_NS:
             offset_ns = 0
         frames = [
@@ -122,6 +123,7 @@ class SerialReader:
         self.accepted = 0  # frames that the adapter acknowledged with z or Z; not all adapters do
         self.rejected = 0  # frames and commands that it rejected with BEL
         self._port: Final = port
+        self._wall_ns: Final = current_environment().clock.wall_ns
         port.timeout = 0  # reads return what is available; `in_waiting` is only 0 or 1 for socket://
         self._rest = b""
 
@@ -133,7 +135,7 @@ class SerialReader:
         self.rejected += data.count(b"\a")
         *lines, rest = (self._rest + data).split(b"\r")
         self._rest = rest[-_LINE_MAX:]
-        now_ns, frames = time.time_ns(), []
+        now_ns, frames = self._wall_ns(), []
         for line in lines:
             frame = parse_line(line, now_ns)
             if frame is not None:

@@ -18,8 +18,8 @@ from drivers.dicomweb.server.holdings import Holdings
 from drivers.dicomweb.server.requests import Requests
 from drivers.dicomweb.server.retrieve import Retrieve
 from drivers.dicomweb.server.store import Store
-from gateway.aio.clock import SystemClock
 from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.environment import current_environment
 from gateway.aio.http.server_stream import ServerStream
 from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium
 from gateway.client.credential_files import CredentialFiles
@@ -106,7 +106,7 @@ class DicomWebServer:
             model.listen.host,
             model.listen.port,
             accept=accept,
-            clock=SystemClock(),
+            clock=current_environment().clock,
             over=Medium.TCP if credentials.tls is None else Medium.TLS,
             tls=credentials.tls,
             limits=Limits(

@@ -21,8 +21,8 @@ from drivers.fhir.rest.responses import RetryLaterError
 from drivers.fhir.rest.tokens import Credentials, TokenSource
 from drivers.fhir.rest.transaction_updates import ConflictTimer
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
-from gateway.aio.clock import SystemClock
 from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.environment import current_environment
 from gateway.client.link_keys import named_files
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
@@ -47,7 +47,7 @@ class FhirDestination:
     def __init__(self, model: DestinationModel, clock: Clock | None = None) -> None:
         assert isinstance(model, FhirDestinationModel)
         assert model.url is not None
-        self._clock: Final = clock or SystemClock()
+        self._clock: Final = clock or current_environment().clock
         self._thread: Final = DetachedWorker("documents-fhir")  # parses large resources
         self._gateway_id = uuid.uuid4()  # distinguishes this gateway's documents from those of other gateways
         self._not_before_ns = 0

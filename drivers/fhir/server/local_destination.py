@@ -39,8 +39,8 @@ from drivers.fhir.studies import (
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
 from drivers.fhir.updates.completion import has_update_instructions
 from drivers.fhir.updates.server_state import UpdateRejectedError
-from gateway.aio.clock import SystemClock
 from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.environment import current_environment
 from gateway.core.clock import Clock
 from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError, StorageError
@@ -57,7 +57,7 @@ class LocalStoreDestination:
     """
 
     def __init__(self, clock: Clock | None = None) -> None:
-        self._clock: Final = clock or SystemClock()
+        self._clock: Final = clock or current_environment().clock
         self._thread: Final = DetachedWorker("documents-fhir-kept")
         self._folder = Path("state") / "fhir"
         self._store: ResourceStore | None = None

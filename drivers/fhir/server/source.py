@@ -19,8 +19,8 @@ from drivers.fhir.server.client_connection import ClientConnection
 from drivers.fhir.server.requests import FhirRequests, ResourceCheck
 from drivers.fhir.server.store import ResourceStore
 from drivers.fhir.server.writes import ResourceWrites
-from gateway.aio.clock import SystemClock
 from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.environment import current_environment
 from gateway.aio.listener import EvictionPolicy, Limits, Listener, Medium
 from gateway.aio.tls import TlsFileError, TlsFiles, server_context
 from gateway.config.document_models import SourceModel
@@ -46,7 +46,7 @@ class FhirServer:
         self.trouble = ""
         self.listener: Listener | None = None
         self._model: Final = model
-        self._clock: Final = clock or SystemClock()
+        self._clock: Final = clock or current_environment().clock
         self._thread: Final = DetachedWorker("documents-fhir-server")
         self._state = Path("state")
 

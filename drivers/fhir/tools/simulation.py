@@ -18,7 +18,7 @@ from drivers.fhir.server.client_connection import ClientConnection
 from drivers.fhir.server.formats import JSON
 from drivers.fhir.server.http_session import Request, Response
 from drivers.fhir.transactions import with_references
-from gateway.aio.clock import SystemClock
+from gateway.aio.environment import current_environment
 from gateway.aio.listener import Listener
 from gateway.config.values import HostPort
 from gateway.terminal.text import echo
@@ -200,7 +200,7 @@ async def simulate_server(
                 accept=lambda connection: ClientConnection(
                     connection, server, tasks, lambda: (listen.host, listen.port)
                 ),
-                clock=SystemClock(),
+                clock=current_environment().clock,
             )
             tasks.create_task(listener.serve())
             while listener.bound is None:

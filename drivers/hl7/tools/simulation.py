@@ -16,7 +16,7 @@ from drivers.hl7.wire.acks import ErrorDetail, ack_codes, make_ack
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.message import END, escape
 from drivers.hl7.wire.mllp import MllpSession
-from gateway.aio.clock import SystemClock
+from gateway.aio.environment import current_environment
 from gateway.aio.listener import Connection, Listener
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
@@ -61,7 +61,7 @@ def vital_signs(number: int, *, patient: str, at: datetime, seconds: float) -> b
 
 async def send_vital_signs(receiver: HostPort, *, patient: str, every_s: float, for_s: float | None) -> None:
     """Send vital signs for `for_s` seconds, or until cancelled. Unacknowledged messages are resent."""
-    destination = destination_at(receiver, SystemClock())
+    destination = destination_at(receiver, current_environment().clock)
     loop = asyncio.get_running_loop()
     started = loop.time()
     with contextlib.suppress(TimeoutError):
@@ -108,7 +108,7 @@ async def receive(listen: HostPort, *, answer: str, delay_s: float, for_s: float
             listen.host,
             listen.port,
             accept=lambda connection: _SimulatedConnection(connection, tasks, answer=answer, delay_s=delay_s),
-            clock=SystemClock(),
+            clock=current_environment().clock,
         )
         serving = tasks.create_task(listener.serve())
         await asyncio.sleep(0.05)  # long enough for the listener to bind or report an error

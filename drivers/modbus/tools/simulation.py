@@ -14,7 +14,7 @@ from drivers.modbus.tools.interpreter import CommandInterpreter, Quit
 from drivers.modbus.tools.simulator.faults import Fault, Faults
 from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.tools.simulator.units import Units, make_units
-from gateway.aio.clock import SystemClock
+from gateway.aio.environment import current_environment
 from gateway.aio.process import on_stop_signal
 from gateway.aio.waiting import wait_at_most
 from gateway.client.simulate.screen import print_line, show
@@ -62,7 +62,7 @@ class _Run:
         fills_holes: bool,
         console: Console,
     ) -> None:
-        self._clock: Final = SystemClock()
+        self._clock: Final = current_environment().clock
         self._began_ns: Final = self._clock.monotonic_ns()
         self._console: Final = console
         self._board: Final = Board({}, began_s=self._began_ns / 1e9)

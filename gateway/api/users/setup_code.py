@@ -8,12 +8,12 @@ from __future__ import annotations
 import hashlib
 import hmac
 import secrets
-import time
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from gateway.aio.environment import current_environment
 from gateway.config.permissions import describe_os_error
 from gateway.core.errors import GatewayError
 from gateway.disk.atomic_file import give_to_owner, replace_file
@@ -24,7 +24,6 @@ VALID_MINUTES: Final = 15
 LETTERS: Final = "23456789ABCDEFGHJKMNPQRSTVWXYZ"  # omits characters that are easily confused
 LENGTH: Final = 8
 EARLIER_KEPT: Final = 3
-_BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 class _StoredCode(msgspec.Struct, frozen=True):
@@ -47,7 +46,7 @@ class SetupCode:
         """
         earlier = self._valid_codes()[:EARLIER_KEPT] if keeps_earlier else ()
         code = "".join(secrets.choice(LETTERS) for _ in range(LENGTH))
-        until_ns = time.monotonic_ns() + VALID_MINUTES * 60_000_000_000
+        until_ns = current_environment().clock.monotonic_ns() + VALID_MINUTES * 60_000_000_000
         data = msgspec.json.encode(_StoredCode(_digest(code), boot_id(), until_ns, earlier))
         try:
             replace_file(RealFileSystem(), self._path, data, mode=0o600)
@@ -71,7 +70,7 @@ class SetupCode:
         except (OSError, msgspec.MsgspecError):
             return ()
         codes = ((stored.digest, stored.until_ns), *stored.earlier) if stored.boot == boot_id() else ()
-        return tuple([code for code in codes if time.monotonic_ns() < code[1]])
+        return tuple([code for code in codes if current_environment().clock.monotonic_ns() < code[1]])
 
     def delete(self) -> None:
         """Delete the code after it has been used."""
@@ -81,7 +80,7 @@ class SetupCode:
 def boot_id() -> str:
     """Return the kernel's boot ID, which changes at every boot, or "" if it is unavailable."""
     try:
-        return _BOOT.read_text().strip()
+        return current_environment().boot_id()
     except OSError:
         return ""
 

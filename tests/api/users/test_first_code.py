@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
-import pytest
-
+from gateway.aio.environment import Environment
 from gateway.api.users import setup_code
 from gateway.api.users.setup_code import VALID_MINUTES, SetupCode
 
@@ -32,15 +32,23 @@ def test_replaced_or_used_code_is_invalid(tmp_path: Path) -> None:
     assert not codes.verify(new)
 
 
-def test_code_expires_by_running_time_and_on_reboot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+class Rebooted(Environment):
+    def boot_id(self) -> str:
+        return "another start"
+
+
+def minutes_later(minutes: int) -> Environment:
+    return Environment(clock=SimpleNamespace(monotonic_ns=lambda: time.monotonic_ns() + minutes * 60 * 10**9))
+
+
+def test_code_expires_by_running_time_and_on_reboot(tmp_path: Path) -> None:
     codes = SetupCode(tmp_path)
-    code, now_ns = codes.generate(), time.monotonic_ns()
-    monkeypatch.setattr(time, "monotonic_ns", lambda: now_ns + (VALID_MINUTES + 1) * 60_000_000_000)
-    assert not codes.verify(code)
-    monkeypatch.undo()
+    code = codes.generate()
+    with minutes_later(VALID_MINUTES + 1).as_current():
+        assert not codes.verify(code)
     assert codes.verify(code)
-    monkeypatch.setattr(setup_code, "boot_id", lambda: "another start")
-    assert not codes.verify(code)
+    with Rebooted().as_current():
+        assert not codes.verify(code)
 
 
 def test_a_bounded_number_of_earlier_codes_can_stay_valid(tmp_path: Path) -> None:
@@ -52,10 +60,10 @@ def test_a_bounded_number_of_earlier_codes_can_stay_valid(tmp_path: Path) -> Non
     assert not any(map(codes.verify, kept))
 
 
-def test_a_kept_code_keeps_its_expiry_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    codes, minute_ns = SetupCode(tmp_path), 60_000_000_000
-    old, now_ns = codes.generate(), time.monotonic_ns()
-    monkeypatch.setattr(time, "monotonic_ns", lambda: now_ns + 10 * minute_ns)
-    new = codes.generate(keeps_earlier=True)
-    monkeypatch.setattr(time, "monotonic_ns", lambda: now_ns + (VALID_MINUTES + 1) * minute_ns)
-    assert (codes.verify(old), codes.verify(new)) == (False, True)
+def test_a_kept_code_keeps_its_expiry_time(tmp_path: Path) -> None:
+    codes = SetupCode(tmp_path)
+    old = codes.generate()
+    with minutes_later(10).as_current():
+        new = codes.generate(keeps_earlier=True)
+    with minutes_later(VALID_MINUTES + 1).as_current():
+        assert (codes.verify(old), codes.verify(new)) == (False, True)

@@ -29,13 +29,13 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.history_rule import history_streams
 from gateway.runtime.store import Store
 from tests.config.kinds import kinds
+from tests.disk.small import SmallDisk
 from tests.drivers.dnp3.plant import ONLINE, point_event
 from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, compile_parts
 from tests.drivers.iec104.plant import Disk, PlantClock
 from tests.seeds import seeds
 from tests.simulation.gateway.threads import LoopEnvironment
 from tests.system.process import dump_journal
-from tests.torture.virtual import SmallDisk
 from tests.virtual_time import now_ns, run
 
 pytestmark = pytest.mark.simulation

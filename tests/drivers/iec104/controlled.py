@@ -23,8 +23,8 @@ from gateway.core.errors import RemoteProtocolError
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import Wire, until
 from tests.running import server_of
+from tests.runtime.virtual_site import VirtualSite
 from tests.timeouts import scaled_timeout
-from tests.torture.virtual import VirtualSite
 from tests.virtual_time import now_ns
 
 STATION: Final = 47

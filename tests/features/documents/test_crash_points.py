@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import random
 from collections import Counter, defaultdict
+from collections.abc import Callable
 
 import pytest
 
 from tests.disk.faulty import Crash, FaultyFileSystem
+from tests.disk.salts import salts as salts  # noqa: PLC0414 - a fixture
 from tests.features.documents.support import BOTH, Bench, message
 from tests.pipeline.journal.support import SECOND_NS, ManualClock
 
@@ -78,18 +80,15 @@ class Scenario:
 
 @pytest.mark.integration
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
-def test_a_crash_at_every_operation_loses_no_document(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    def salts() -> None:
-        monkeypatch.setattr("os.urandom", random.Random(seed).randbytes)
-
+def test_a_crash_at_every_operation_loses_no_document(seed: int, salts: Callable[[int], None]) -> None:
     disk = FaultyFileSystem(seed)
-    salts()
+    salts(seed)
     Scenario().run(disk, seed, rounds=8)
     crash_points: Counter[str] = Counter()
     for crash_at in range(1, len(disk.operations) + 1):
         story, disk = Scenario(), FaultyFileSystem(seed)
         disk.crash_at = crash_at
-        salts()
+        salts(seed)
         with pytest.raises(Crash):
             story.run(disk, seed, rounds=8)
         crash_points[disk.operations[-1]] += 1

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from pathlib import Path
 
-from tests.torture import virtual
+from tests.runtime.virtual_site import SiteEnvironment, VirtualSite
 from tests.virtual_time import run
 
 SET_POINT = '      sp: {at: "hr:3", type: uint16, write: {min: 0, max: 100, verify: none}}\n'
@@ -54,7 +54,7 @@ class Steps:
     def close(self) -> None: ...
 
 
-def watch(site: virtual.VirtualSite, steps: Steps) -> None:
+def watch(site: VirtualSite, steps: Steps) -> None:
     """Record what the device and the broker receive. The device confirms each write."""
     device, broker = site.plant.network.wire, site.subscriber.network.wire
     write = broker.write
@@ -78,11 +78,11 @@ def test_command_reaches_the_device_in_the_next_loop_iteration(tmp_path: Path) -
     """
     steps = Steps()
 
-    class CountingEnvironment(virtual.SiteEnvironment):
+    class CountingEnvironment(SiteEnvironment):
         def job_queue(self, name: str) -> Steps:
             return steps
 
-    site = virtual.VirtualSite(tmp_path, units=1, scan="1h")
+    site = VirtualSite(tmp_path, units=1, scan="1h")
     site.environment_class = CountingEnvironment
     site.plant.registers[1][3] = 0
     path = site.config / "gateway.yaml"

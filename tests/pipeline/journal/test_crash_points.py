@@ -13,6 +13,7 @@ from gateway.disk.block import Compression
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import Crash, FaultyFileSystem
+from tests.disk.salts import salts as salts  # noqa: PLC0414 - a fixture
 from tests.pipeline.journal.support import (
     DAY_NS,
     SECOND_NS,
@@ -27,15 +28,6 @@ from tests.pipeline.journal.support import (
 from tests.seeds import sample, seeds
 
 Seen = set[tuple[int, int]]
-
-
-@pytest.fixture
-def salts(monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
-    """A function that seeds the salts.
-
-    Call it before each run, so that equal runs have equal compressed sizes and operations.
-    """
-    return lambda seed: monkeypatch.setattr("os.urandom", random.Random(seed).randbytes)
 
 
 class Scenario:

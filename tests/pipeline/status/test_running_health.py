@@ -11,10 +11,10 @@ import urllib.request
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import pytest
 from click.testing import CliRunner, Result
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.environment import Environment
 from gateway.cli.main import cli
 from gateway.config.load import load
 from gateway.core.batch import Batch
@@ -22,6 +22,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
 from tests.dead_port import dead_port
+from tests.disk.small import SmallDisk
 
 SITE = """
 version: 1
@@ -48,10 +49,11 @@ class SkippingClock(SystemClock):
 
 
 @contextlib.asynccontextmanager
-async def running(directory: Path, more: str = "") -> AsyncIterator[Gateway]:
+async def running(directory: Path, more: str = "", disk: SmallDisk | None = None) -> AsyncIterator[Gateway]:
     config = directory / "gateway.yaml"
     config.write_text(SITE + more)
-    gateway = Gateway(config, state=directory / "state", clock=SkippingClock())
+    environment = Environment(clock=SkippingClock(), filesystem=disk)
+    gateway = Gateway(config, state=directory / "state", environment=environment)
     task = asyncio.create_task(gateway.run(load(config, kinds())))
     try:
         await until(lambda: gateway._is_started)
@@ -117,16 +119,14 @@ def test_a_dead_device_is_a_warning_everywhere_and_no_reason_to_restart(tmp_path
     asyncio.run(main())
 
 
-def test_a_journal_whose_disk_hangs_stalls_and_then_fails_liveness(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    released = threading.Event()
+def test_a_journal_whose_disk_hangs_stalls_and_then_fails_liveness(tmp_path: Path) -> None:
+    released, disk = threading.Event(), SmallDisk()
 
     async def main() -> None:
-        async with running(tmp_path, PLANT % dead_port()) as gateway:
+        async with running(tmp_path, PLANT % dead_port(), disk) as gateway:
             store = gateway._store
             await until(lambda: not store.uncommitted_lanes())
-            monkeypatch.setattr("os.fdatasync", lambda _descriptor: released.wait())
+            disk.on_sync = released.wait
             try:
                 clock, layout = gateway._clock, gateway.compiled.layouts[0]
                 gateway.hub.put(Batch(layout=layout, values=(1,), received_ns=clock.wall_ns()))

@@ -37,20 +37,30 @@ def run(story: Story) -> tuple[Trace, list[Violation]]:
 
 async def _live(story: Story, trace: Trace, folder: Path) -> None:
     async with World(story.seed, trace, folder) as world:
-        for name, part in PARTS.items():
-            if name in story.site or name in ALWAYS:
-                world.parts[name] = part(world, story.site.get(name, {}))
-                await world.parts[name].start()
+        await start_parts(world)
         await world.start()
         for step in story.steps:
-            trace.steps.append((world.now_s(), step))
-            name, verb, *arguments = step.split()
-            if name == "wait":
-                await _wait(world, float(verb))
-            else:
-                await getattr(world.parts[name], f"do_{verb}")(*arguments)
+            await perform(world, step)
         await _settle(world)
         await world.stop()
+
+
+async def start_parts(world: World) -> None:
+    """Create and start the parts of the site, but not the gateway."""
+    for name, part in PARTS.items():
+        if name in world.trace.site or name in ALWAYS:
+            world.parts[name] = part(world, world.trace.site.get(name, {}))
+            await world.parts[name].start()
+
+
+async def perform(world: World, step: str) -> None:
+    """Perform one step of a story."""
+    world.trace.steps.append((world.now_s(), step))
+    name, verb, *arguments = step.split()
+    if name == "wait":
+        await _wait(world, float(verb))
+    else:
+        await getattr(world.parts[name], f"do_{verb}")(*arguments)
 
 
 async def _wait(world: World, seconds: float) -> None:

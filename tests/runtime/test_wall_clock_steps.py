@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.torture.virtual import VirtualSite
+from tests.runtime.virtual_site import VirtualSite
 from tests.virtual_time import run
 
 S = 1_000_000_000

@@ -8,7 +8,6 @@ shares the event loop of the test, which can therefore call its parts, and nothi
 from __future__ import annotations
 
 import asyncio
-import errno
 import itertools
 import struct
 from collections.abc import AsyncIterator
@@ -20,10 +19,10 @@ import msgspec
 
 from examples.deduplicate import Deduplicator
 from gateway.config.load import load
-from gateway.disk.filesystem import File, RealFileSystem
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import LoopClock, Network, Wire
+from tests.disk.small import SmallDisk
 from tests.drivers.modbus.rig import Plc
 from tests.simulation.gateway import network
 from tests.simulation.gateway.threads import LoopEnvironment
@@ -46,42 +45,6 @@ class SteppingClock(LoopClock):
     def set_wall_ns(self, wall_ns: int) -> None:
         """Step the wall clock, like `date --set`."""
         self.step_ns += wall_ns - self.wall_ns()
-
-
-class SmallDisk(RealFileSystem):
-    """The real file system, which the test can make full. Syncs are skipped, as there are no power cuts."""
-
-    def __init__(self, mount_point: Path = Path("/")) -> None:
-        self.is_full = False
-        self._mount_point = mount_point  # files elsewhere always have space
-
-    def has_space(self, path: Path) -> bool:
-        return not (self.is_full and path.is_relative_to(self._mount_point))
-
-    def create(self, path: Path) -> File:
-        return _FillableFile(super().create(path), self, path)
-
-    def open(self, path: Path) -> File:
-        return _FillableFile(super().open(path), self, path)
-
-    def sync_directory(self, directory: Path) -> None:
-        """Do nothing: there are no power cuts."""
-
-
-class _FillableFile:
-    def __init__(self, inner: File, disk: SmallDisk, path: Path) -> None:
-        self._inner, self._disk, self._path = inner, disk, path
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._inner, name)
-
-    def append(self, data: bytes) -> None:
-        if not self._disk.has_space(self._path):
-            raise OSError(errno.ENOSPC, "No space left on device")
-        self._inner.append(data)
-
-    def fdatasync(self) -> None:
-        """Do nothing: there are no power cuts."""
 
 
 class Subscriber:
@@ -221,7 +184,7 @@ publish:
   - uplink: broker
     topic: "plant/{{device}}"
     report: {{on: scan}}
-    buffer: {{keep: {keep}}}
+    buffer: {{keep: 1h}}
     fields: {{v: value, q: quality, t: time, ts: time_origin, tq: time_quality, e: epoch, n: seq}}
 """
 
@@ -235,7 +198,6 @@ class VirtualSite:
         *,
         units: int = 2,
         scan: str = "1s",
-        keep: str = "1h",
         unsynchronised: str = "mark",
     ) -> None:
         self.state = folder / "state"
@@ -250,7 +212,6 @@ class VirtualSite:
             broker=BROKER_PORT,
             scan=scan,
             devices=devices,
-            keep=keep,
             unsynchronised=unsynchronised,
         )
         (self.config / "gateway.yaml").write_text(text)
@@ -278,7 +239,3 @@ class VirtualSite:
                 self.gateway._stop.set()
                 code = await task
             assert code == 0
-
-    def journal_bytes(self) -> int:
-        """Return the size of the journal on disk."""
-        return sum(path.stat().st_size for path in (self.state / "journal").rglob("*.log"))
