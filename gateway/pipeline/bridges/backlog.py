@@ -10,7 +10,7 @@ from gateway.core.quality import COMM_LOST, NOT_YET_READ, STALE, Quality
 from gateway.pipeline.bridges.active_route import ActiveRoute
 from gateway.pipeline.bridges.route import TargetKind
 
-_AGE_NS_MIN: Final = 5_000_000_000  # a younger event is current
+CURRENT_NS: Final = 5_000_000_000  # a younger event is current
 _PAUSE_NS: Final = 1_000_000_000  # a pause this long ends a backlog
 _HOLD_NS_MAX: Final = 10_000_000_000  # ends the backlog of a source that never pauses
 _UNREACHABLE: Final = COMM_LOST | NOT_YET_READ
@@ -42,14 +42,14 @@ class Backlog:
     ) -> bool:
         """Keep an event and return True if it is from before the connection.
 
-        `age_ns` is 0 for an event without a time, and None if its time is known to be wrong.
+        `age_ns` is 0 for an event without a time, and None for a report that cannot count as current.
         """
         route, seen = active.route, active.seen
         if quality & _UNREACHABLE or route.kind is TargetKind.SET_POINT or not route.has_true_events:
             return False
         # The previous process may have executed an event from before the start. The age of an event from
         # the future is unknown, because one of the clocks is wrong.
-        is_current = age_ns is not None and abs(age_ns) < _AGE_NS_MIN and age_ns <= now_ns - self._started_ns
+        is_current = age_ns is not None and abs(age_ns) < CURRENT_NS and age_ns <= now_ns - self._started_ns
         is_returning = seen is None or seen[1] & _UNREACHABLE
         if is_current and not (is_returning and route.sends_backlog_first):
             return False

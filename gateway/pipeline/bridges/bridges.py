@@ -17,12 +17,12 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Layout, Value
 from gateway.core.ports import AutomaticCommands
-from gateway.core.quality import COMM_LOST, Quality
+from gateway.core.quality import COMM_LOST, STALE, Quality
 from gateway.core.service import ServiceHealth
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
 from gateway.pipeline.bridges.active_route import EDGES_MAX, ActiveRoute, Report
-from gateway.pipeline.bridges.backlog import Backlog
+from gateway.pipeline.bridges.backlog import CURRENT_NS, Backlog
 from gateway.pipeline.bridges.comparison import Comparison, DeviceHas, Read
 from gateway.pipeline.bridges.lane import Lane
 from gateway.pipeline.bridges.loop_detector import LoopDetector
@@ -257,13 +257,13 @@ class Bridges(FlowService[BridgePlan]):
     def _accept_state(
         self, active: ActiveRoute, batch: Batch, row: int, quality: Quality, report: Report
     ) -> None:
-        """Accept a report that is not an event. The copy of an event is held like the event itself."""
-        value = batch.values[row]
+        """Accept a report that is not an event. One that may be out of date is part of a backlog."""
+        value, now_ns = batch.values[row], self._clock.monotonic_ns()
         if batch.cause is Cause.INTEGRITY and active.seen and active.seen[0] != value:
             active.announced = batch.monotonic_ns, value
-        if is_copy_of_misdated(batch, quality) and self._backlog.hold(
-            active, value, quality, age_ns=None, now_ns=self._clock.monotonic_ns()
-        ):
+        has_waited = 0 < batch.monotonic_ns < now_ns - CURRENT_NS and not quality & STALE  # in its driver
+        is_past = report is Report.STATE and (has_waited or is_copy_of_misdated(batch, quality))
+        if is_past and self._backlog.hold(active, value, quality, age_ns=None, now_ns=now_ns):
             return
         self._accept(active, value, quality, report)
 
@@ -274,11 +274,18 @@ class Bridges(FlowService[BridgePlan]):
         is_copy = time_ns is not None and time_ns == active.event_ns and not is_set_point
         # The first event with a wrong time follows a copy of itself with the gateway's time.
         is_copy |= active.announced == (batch.monotonic_ns, value)
-        active.event_ns, active.announced = time_ns or active.event_ns, None
+        active.announced = None
         age_ns = 0 if time_ns is None else batch.received_ns - time_ns
         if batch.monotonic_ns:  # its driver may have held it
             age_ns += self._clock.monotonic_ns() - batch.monotonic_ns
-        if not self._backlog.hold(active, value, quality, age_ns=age_ns, now_ns=self._clock.monotonic_ns()):
+        # After a reconnect, a source resends all events that were not acknowledged.
+        is_resent = time_ns is not None and time_ns < (active.event_ns or 0)
+        is_held = self._backlog.hold(
+            active, value, quality, age_ns=None if is_resent else age_ns, now_ns=self._clock.monotonic_ns()
+        )
+        if not (is_held and is_resent):
+            active.event_ns = time_ns or active.event_ns
+        if not is_held:
             self._accept(active, value, quality, Report.STATE if is_copy else Report.EVENT)
 
     def _accept(self, active: ActiveRoute, value: Value, quality: Quality, report: Report) -> None:
