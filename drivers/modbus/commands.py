@@ -41,7 +41,9 @@ class Commands:
         self._offline_reason: Final = offline_reason
         # the last validated command, which is executed next
         self._validated: tuple[Command, Steps] | None = None
-        self.writer: Final = OutputWriter(self._send_request, clock, targets.read_modify_write_units)
+        self.writer: Final = OutputWriter(
+            self._send_request, clock, targets.read_modify_write_units, targets.neighbours_within_ns
+        )
         self.pulses: Final = Pulses(
             peer, writer=self.writer, endpoint=endpoint, clock=clock, read_tags=read_tags
         )

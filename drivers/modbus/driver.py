@@ -157,7 +157,7 @@ class ModbusDriver:
     def inherit(self, previous: object) -> None:
         """Keep track of the writes that a device may not have applied yet; see `InheritingDriver`."""
         if isinstance(previous, ModbusDriver) and previous.peer == self.peer:
-            self.writer.recent_writes.update(previous.writer.recent_writes)
+            self.writer.inherit(previous.writer)
 
     async def run(self) -> None:
         """Keep the link open and run the scan schedule until cancelled."""

@@ -163,13 +163,25 @@ class OutputWriter:
     """Sends the writes of one link."""
 
     def __init__(
-        self, send_request: SendRequest, clock: Clock, read_modify_write_units: Collection[int] = ()
+        self,
+        send_request: SendRequest,
+        clock: Clock,
+        read_modify_write_units: Collection[int] = (),
+        neighbours_within_ns: Callable[[Output], int] = lambda _output: 0,
     ) -> None:
+        """`neighbours_within_ns` returns the longest `within` of the other bits in an output's register."""
+        self._neighbours_within_ns: Final = neighbours_within_ns
+        self._started_ns = clock.monotonic_ns()  # earlier writes are unknown
         self.send_request: Final = send_request
         self.clock: Final = clock
         self._tracked_units: Final = read_modify_write_units
         # by unit and address; at most one entry for each writable register
         self.recent_writes: Final[defaultdict[tuple[int, int], _Register]] = defaultdict(_Register)
+
+    def inherit(self, previous: OutputWriter) -> None:
+        """Take over what the writer before a reload knew about recent writes."""
+        self.recent_writes.update(previous.recent_writes)
+        self._started_ns = min(self._started_ns, previous._started_ns)
 
     async def write(
         self,
@@ -236,6 +248,8 @@ class OutputWriter:
 
         Merging those writes into the word would be faster, but would set again a bit that the device resets.
         """
+        if failure := await self._wait_for_unknown_writes(output, deadline_ns):
+            return failure
         step = Step(output.unit, pdu.read(output.table, start=output.start, count=1), deadline_ns)
         while True:
             read_ns = self.clock.monotonic_ns()
@@ -249,6 +263,21 @@ class OutputWriter:
             if not register.is_outdated(word, ignored=output.mask, read_ns=read_ns):
                 return word
             await asyncio.sleep(READ_BACK_WAIT_S)
+
+    async def _wait_for_unknown_writes(self, output: Output, deadline_ns: int) -> Failure | None:
+        """Wait until the register shows any write that the previous process may have made."""
+        within_ns = self._neighbours_within_ns(output)
+        settled_ns, now_ns = self._started_ns + within_ns, self.clock.monotonic_ns()
+        if now_ns >= settled_ns:
+            return None
+        await asyncio.sleep((min(settled_ns, deadline_ns) - now_ns) / 1e9)
+        if settled_ns < deadline_ns:
+            return None
+        reason = (
+            f"expired: a read-modify-write waits for {within_ns / 1e9:g} s after a start, "
+            "the longest write.within of the register's other tags"
+        )
+        return Failure(Outcome.EXPIRED, reason, RefusalCause.BUSY)
 
     async def _send(
         self, output: Output, data: bytes, deadline_ns: int, command: Command | None

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -31,12 +32,34 @@ class WriteTargets:
         for part in scans:
             self._scans.setdefault(part.device.name, []).append(part)
         self._cache: Final[dict[tuple[str, str], WriteTarget]] = {}  # at most one entry per writable tag
+        self._by_register: Final[dict[int, dict[int, list[Output]]]] = {}  # by unit and address
 
     @property
     def read_modify_write_units(self) -> set[int]:
         """The units with a device that writes parts of a register by read-modify-write."""
         models = (device_model(parts[0].device) for parts in self._scans.values())
         return {model.unit for model in models if _BIT_WRITES[model.bit_write] is BitWrite.READ_MODIFY_WRITE}
+
+    def neighbours_within_ns(self, output: Output) -> int:
+        """Return the longest `within` of the tags that write other bits of an output's register, or 0."""
+        if output.unit not in self._by_register:
+            registers = self._by_register[output.unit] = {}
+            for other in self._register_outputs(output.unit):
+                for address in range(other.start, other.start + other.count):
+                    registers.setdefault(address, []).append(other)
+        others = self._by_register[output.unit].get(output.start, ())
+        return max((other.within_ns for other in others if other.mask != output.mask), default=0)
+
+    def _register_outputs(self, unit: int) -> Iterator[Output]:
+        for part in chain.from_iterable(self._scans.values()):
+            model = device_model(part.device)
+            if model.unit != unit:
+                continue
+            for name, column in part.layout.index.items():
+                tag = tag_model(part.device.tags[name])
+                if tag.write is not None:
+                    outputs = _outputs(model, tag, tag.write, part.fields[column])
+                    yield from (output for output in outputs if output.table is not Table.COILS)
 
     def get(self, device: str, tag: str) -> WriteTarget | None:
         """Return the target of a tag, or None if the tag does not exist or is read-only."""

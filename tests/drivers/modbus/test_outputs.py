@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 
 import pytest
 
@@ -95,6 +96,32 @@ async def test_bits_survive_a_device_that_applies_writes_late(tmp_path):
         await write("d", "k3", True, issuer="test")
         await asyncio.sleep(3)
         assert plc.words[0] == gateway.hub.image.find("d", "word").value == 0x10F
+
+
+@pytest.mark.parametrize(("tag", "value"), [("k0", True), ("word", 1)])
+@in_virtual_time
+async def test_a_restart_undoes_no_write_that_the_device_does_not_show_yet(tmp_path, tag, value):
+    plc, site = LatePlc(7), re.sub(rf"({tag}: .*?write: )\{{}}", r"\1{within: 8s}", BITS)
+    async with running(tmp_path, site, plc) as gateway:
+        await gateway.dispatcher.command("d", tag, value, issuer="test")
+    async with running(tmp_path, site, plc) as gateway:
+        assert (await gateway.dispatcher.command("d", "k1", True, issuer="test")).outcome is Outcome.SENT
+    assert plc.writes() == ["06 0000 0001", "06 0000 0003"]
+
+
+@in_virtual_time
+async def test_only_a_shared_register_waits_after_a_start_and_none_after_a_reload(tmp_path):
+    site = BITS.replace("write: {}", "write: {within: 15s}").replace("1', type: uint16", "1', bit: 0")
+    async with running(tmp_path, site, LatePlc()) as gateway:
+        write = gateway.dispatcher.command
+        assert (await write("d", "other", True, issuer="test")).outcome is Outcome.SENT
+        assert (await write("d", "word", 0, issuer="test")).outcome is Outcome.SENT
+        early = await write("d", "k0", True, issuer="test")
+        assert (early.outcome, "for 15 s after a start" in early.reason) == (Outcome.EXPIRED, True)
+        (tmp_path / "gateway.yaml").write_text(HEAD + site.replace("other", "renamed"))
+        await gateway._reloader.reload()
+        await asyncio.sleep(0.1)
+        assert (await write("d", "k0", True, issuer="test")).outcome is Outcome.SENT
 
 
 def test_bit_that_the_device_resets_is_not_set_again_and_delays_no_other_register():
