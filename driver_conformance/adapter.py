@@ -139,6 +139,13 @@ class Adapter(abc.ABC):
         """
         raise NotImplementedError
 
+    def hold_responses(self) -> None:
+        """Delay all responses until `resume`, but keep receiving requests (`inhibited-write`).
+
+        A simulator of a datagram protocol may discard the requests instead.
+        """
+        raise NotImplementedError
+
     def shift_clock(self, offset_s: int) -> None:
         """Run the device's clock `offset_s` ahead of the true time (`device-clock`, `gateway-time`)."""
         raise NotImplementedError

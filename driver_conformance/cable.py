@@ -56,6 +56,8 @@ class Cable:
         self._is_cut = False
         self._forwarding: Final = asyncio.Event()
         self._forwarding.set()
+        self._responding: Final = asyncio.Event()
+        self._responding.set()
         self._writers: Final[set[asyncio.StreamWriter]] = set()
 
     @classmethod
@@ -68,6 +70,11 @@ class Cable:
     def stall(self) -> None:
         """Hold back all data, and keep the connections open."""
         self._forwarding.clear()
+        self._responding.clear()
+
+    def hold_responses(self) -> None:
+        """Hold back only the data from the simulator."""
+        self._responding.clear()
 
     def cut(self) -> None:
         """Close all connections, and close new ones immediately."""
@@ -76,9 +83,10 @@ class Cable:
             writer.close()
 
     def repair(self) -> None:
-        """Resume forwarding after `stall` or `cut`."""
+        """Resume forwarding after `stall`, `hold_responses` or `cut`."""
         self._is_cut = False
         self._forwarding.set()
+        self._responding.set()
 
     async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if self._is_cut:
@@ -86,15 +94,20 @@ class Cable:
         target_reader, target_writer = await asyncio.open_connection(HOST, self._target_port)
         self._writers.update((writer, target_writer))
         try:
-            await asyncio.gather(self._copy(reader, target_writer), self._copy(target_reader, writer))
+            await asyncio.gather(
+                self._copy(reader, target_writer, self._forwarding),
+                self._copy(target_reader, writer, self._responding),
+            )
         finally:
             self._writers.difference_update((writer, target_writer))
             target_writer.close()
 
-    async def _copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _copy(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, gate: asyncio.Event
+    ) -> None:
         try:
             while data := await reader.read(1 << 16):
-                await self._forwarding.wait()
+                await gate.wait()
                 if writer.is_closing():
                     break
                 writer.write(data)

@@ -11,6 +11,7 @@ from driver_conformance.site import Site, running_site
 from gateway.core.command import Outcome
 
 SETTLE_S: Final = 10  # time allowed for a duplicate write to appear
+_TRANSIT_S: Final = 0.1  # time allowed for a request to reach the simulator
 
 
 async def command_outcomes(adapter: Adapter) -> None:
@@ -57,6 +58,39 @@ async def isolated_write(adapter: Adapter) -> None:
         await expect_initial_values(site)
         await asyncio.sleep(SETTLE_S)
         require(not adapter.writes, f"writes were repeated after an outage: {adapter.writes}")
+
+
+async def inhibited_write(adapter: Adapter) -> None:
+    """Check that a write which waits behind a read or another write is not sent once it is inhibited."""
+    async with running_site(adapter) as site:
+        await expect_initial_values(site)
+        for value, wait_s in enumerate((0.4, 0.8, 1.2, 2.2), 40):  # so that a read is sometimes in progress
+            adapter.hold_responses()
+            await asyncio.sleep(wait_s)
+            await _inhibit_during_write(site, value)
+        adapter.hold_responses()
+        await asyncio.gather(site.write(NEIGHBOUR, 50), _inhibit_during_write(site, 51))
+        await _write(site, SETPOINT, 52)
+
+
+async def _inhibit_during_write(site: Site, value: int) -> None:
+    adapter = site.adapter
+    await asyncio.sleep(_TRANSIT_S)
+    writing = asyncio.create_task(site.write(SETPOINT, value))
+    await asyncio.sleep(_TRANSIT_S)
+    await site.override("inhibit", SETPOINT)
+    await asyncio.sleep(_TRANSIT_S)
+    was_sent = (SETPOINT, value) in adapter.writes
+    adapter.resume()
+    outcome, reason = await writing
+    await site.override("release", SETPOINT)
+    await asyncio.sleep(SETTLE_S)
+    summary = f"the write of {value} is {outcome.value} ({reason})"
+    if was_sent:
+        require(outcome not in {Outcome.REJECTED, Outcome.EXPIRED}, f"{summary}, but the device received it")
+    else:
+        require((SETPOINT, value) not in adapter.writes, f"{summary}, and was sent after the inhibit")
+    await expect_initial_values(site)
 
 
 async def _write(site: Site, tag: str, value: int) -> None:

@@ -20,6 +20,7 @@ from gateway.config.load import load
 from gateway.core.command import Outcome
 from gateway.core.formatting import rfc3339
 from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.views.interventions import OverrideAction, OverrideRequest
 from gateway.runtime.runtime import Gateway
 
 LINK: Final = "link"
@@ -110,6 +111,17 @@ class Site:
         await self.wait_until(final_replies, REQUEST_TIMEOUT_S, f"the command for {tag} has no outcome")
         reply = final_replies()[-1]
         return Outcome(reply["outcome"]), reply.get("reason", "")
+
+    async def override(self, action: OverrideAction, tag: str) -> None:
+        """Inhibit or release a tag as an operator, and return once that is in effect."""
+        done: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+        overrides = self._gateway._core.overrides  # noqa: SLF001 - the gateway exposes them only to its services
+        overrides.execute(
+            OverrideRequest(action=action, tag=f"{DEVICE}/{tag}", by="operator"),
+            done=done.set_result,
+            refused=lambda _status, reason: done.set_exception(AssertionError(reason)),
+        )
+        await done
 
     async def wait_until(self, condition: Callable[[], object], timeout_s: float, failure: str) -> None:
         """Wait until `condition()` is true. Raises `AssertionError` with `failure` after the timeout."""

@@ -30,16 +30,20 @@ LAWS: Final[Mapping[str, Callable[[Adapter], Awaitable[None]]]] = {
     "reduced-grant": fidelity.reduced_grant,
     "command-outcomes": commands.command_outcomes,
     "isolated-write": commands.isolated_write,
+    "inhibited-write": commands.inhibited_write,
 }
+_OPT_IN: Final = frozenset({"inhibited-write"})  # released adapters lack the method that these need
 
 
 def applicable_laws(sheet: Path, section: str = "conformance") -> list[str]:
     """Return the names of all laws that `section` of a `quality.yaml` does not exempt.
 
+    `inhibited-write` is included only if the section lists it.
+
     Raises `ValueError` if the section names an unknown law, or exempts one without a reason.
     """
     entries = yaml.safe_load(sheet.read_text()).get(section) or {}
-    exempt = set()
+    exempt = set(_OPT_IN.difference(entries))
     for name, entry in entries.items():
         if name not in LAWS:
             raise ValueError(f"{sheet}: {section}: found {name!r}, expected one of {', '.join(LAWS)}")

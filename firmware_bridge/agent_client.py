@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import hmac
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Final, Literal, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
@@ -374,23 +374,39 @@ class AgentClient:
     # request may have been
     # executed. With any other error, nothing was sent. A request is not sent after `within_s` has passed.
 
-    async def set_point(self, number: int, value: Number, *, within_s: float | None = None) -> None:
+    async def set_point(
+        self,
+        number: int,
+        value: Number,
+        *,
+        within_s: float | None = None,
+        is_withdrawn: Callable[[], bool] | None = None,
+    ) -> None:
         """Write the value of an application point."""
-        await self._change(SET, {"point": number, "value": value}, within_s)
+        await self._change(SET, {"point": number, "value": value}, within_s, is_withdrawn)
 
-    async def start_job(self, number: int, *, within_s: float | None = None) -> None:
+    async def start_job(
+        self, number: int, *, within_s: float | None = None, is_withdrawn: Callable[[], bool] | None = None
+    ) -> None:
         """Start a job that the firmware allows clients to start."""
-        await self._change(START, {"job": number}, within_s)
+        await self._change(START, {"job": number}, within_s, is_withdrawn)
 
     async def control(
-        self, control: Control, target: int, *, for_ms: int, value: int = 0, within_s: float | None = None
+        self,
+        control: Control,
+        target: int,
+        *,
+        for_ms: int,
+        value: int = 0,
+        within_s: float | None = None,
+        is_withdrawn: Callable[[], bool] | None = None,
     ) -> None:
         """Suspend a task, change its priority or mask an interrupt for `for_ms`.
 
         A duration of 0 undoes it.
         """
         body = {"do": _CONTROLS[control], "target": target, "ms": for_ms, "value": value}
-        await self._change(CONTROL, body, within_s)
+        await self._change(CONTROL, body, within_s, is_withdrawn)
 
     async def fill_buffer(self, data: bytes, *, for_ms: int) -> int:
         """Write data into a free buffer, which the board keeps for `for_ms`, and return the
@@ -423,7 +439,11 @@ class AgentClient:
     # Helpers
 
     async def _change(
-        self, command: int, body: Mapping[str, Value], within_s: float | None = None
+        self,
+        command: int,
+        body: Mapping[str, Value],
+        within_s: float | None = None,
+        is_withdrawn: Callable[[], bool] | None = None,
     ) -> Mapping[str, Value]:
         """Send a write request, retrying while the board is busy.
 
@@ -434,7 +454,7 @@ class AgentClient:
         deadline_s = None if within_s is None else started_s + within_s
         while True:
             try:
-                return await self._change_once(command, body, deadline_s)
+                return await self._change_once(command, body, deadline_s, is_withdrawn)
             except BoardRejectedError as rejection:
                 is_late = deadline_s is not None and now_s() + _BUSY_WAIT_S >= deadline_s
                 is_over = now_s() - started_s >= BUSY_S or is_late
@@ -443,7 +463,11 @@ class AgentClient:
             await asyncio.sleep(_BUSY_WAIT_S)
 
     async def _change_once(
-        self, command: int, body: Mapping[str, Value], deadline_s: float | None
+        self,
+        command: int,
+        body: Mapping[str, Value],
+        deadline_s: float | None,
+        is_withdrawn: Callable[[], bool] | None,
     ) -> Mapping[str, Value]:
         before = self._about
         about = await self.about()
@@ -456,7 +480,9 @@ class AgentClient:
             full_body = {"session": self._session, "number": self._number, **body}
             within_s = None if deadline_s is None else deadline_s - asyncio.get_running_loop().time()
             try:
-                return await self._request_signed(command, full_body, is_change=True, within_s=within_s)
+                return await self._request_signed(
+                    command, full_body, is_change=True, within_s=within_s, is_withdrawn=is_withdrawn
+                )
             except BoardRejectedError as rejection:
                 if rejection.may_have_had_effect:
                     raise OutcomeUnknownError(
@@ -521,6 +547,7 @@ class AgentClient:
         *,
         is_change: bool = False,
         within_s: float | None = None,
+        is_withdrawn: Callable[[], bool] | None = None,
     ) -> Mapping[str, Value]:
         about = self._about
         assert about is not None  # set by `_change`
@@ -528,7 +555,14 @@ class AgentClient:
             raise GatewayError("the board requires signed writes, but the link has no key_file")
         sign = self._sign if about.signed else None
         return await self._board.request(
-            self._group, command, body, is_write=True, sign=sign, is_change=is_change, sent_within_s=within_s
+            self._group,
+            command,
+            body,
+            is_write=True,
+            sign=sign,
+            is_change=is_change,
+            sent_within_s=within_s,
+            is_withdrawn=is_withdrawn,
         )
 
     def _sign(self, message: bytes) -> bytes:

@@ -112,17 +112,18 @@ class Board:
         rest_ns: int = 0,
         is_change: bool = False,
         sent_within_s: float | None = None,
+        is_withdrawn: Callable[[], bool] | None = None,
     ) -> Mapping[str, Value]:
         """Send a request and return the response body.
 
         Raises `BoardRejectedError`, `LinkError` if there is no response, and `OutcomeUnknownError`.
 
         `may_repeat` means that the board can safely receive the request twice; it is then sent up to
-        `attempts` times. See `Request` for `sign` and `rest_ns`. `is_change` marks a write whose
-        retransmissions the board detects; without a response its outcome is unknown, unless it was never
-        sent. After `sent_within_s` the request is not retried, and `NotSentInTimeError` is raised if it was
-        never
-        sent.
+        `attempts` times. See `Request` for `sign`, `rest_ns` and `is_withdrawn`.
+
+        `is_change` marks a write whose retransmissions the board detects; without a response its outcome is
+        unknown, unless it was never sent. After `sent_within_s` the request is not retried, and
+        `NotSentInTimeError` is raised if it was never sent.
         """
         if not self._is_open:
             raise LinkError(self.endpoint.reason_down)
@@ -131,7 +132,7 @@ class Board:
         request = Request(
             group=group, command=command, body=body or {}, is_write=is_write, may_repeat=may_repeat,
             attempts=attempts, timeout_ns=timeout_ns or self.timeout_ns, sign=sign, rest_ns=rest_ns,
-            waits_for_busy=not is_change,
+            waits_for_busy=not is_change, is_withdrawn=is_withdrawn,
         )  # fmt: skip
         completed = asyncio.get_running_loop().create_future()
         self._pending[request] = completed

@@ -43,12 +43,14 @@ tools:
   simulated array elements, cov-increment and retransmission: {status: todo, why: "not implemented"}
 
 conformance:
+  inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: &no-time {status: exempt, why: "responses and notifications have no timestamp; values get the gateway's time"}
   gateway-time: *no-time
   event-order: &no-order {status: exempt, why: "a notification has the current value and no timestamp"}
   reduced-grant: {status: exempt, why: "polling negotiates nothing; smaller requests lose no values"}
 
 conformance of COV:
+  inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: *no-time
   gateway-time: *no-time
   event-order: *no-order

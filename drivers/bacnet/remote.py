@@ -34,7 +34,7 @@ _IDENTITY: Final = {
 
 
 class ExpiredError(Exception):
-    """A command's deadline passed while it was waiting for other requests."""
+    """A command expired or was inhibited while it was waiting for other requests."""
 
 
 def make_network(link: BacnetLink, clock: Clock) -> Network:

@@ -17,6 +17,7 @@ from gateway.client.watches import Watches
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import LinkError, RemoteProtocolError
+from gateway.core.late_inhibition import is_withdrawn
 from gateway.core.point import Layout, Value
 
 # Errors that do not say whether the value was stored: other, operational-problem, timeout, internal-error.
@@ -74,7 +75,7 @@ class Writer(DeviceCommands[Target, None]):
 
     async def _send(self, command: Command, target: Target, remote: RemoteDevice) -> CommandResult | None:
         def check_deadline() -> None:
-            if self._clock.monotonic_ns() > command.deadline_monotonic_ns:
+            if is_withdrawn(command, self._clock):
                 raise ExpiredError
 
         value = to_wire(target.item.datatype, command.value)

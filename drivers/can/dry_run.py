@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 from drivers.can.assemble import LinkParts
@@ -177,7 +177,13 @@ class DryRun:
         """Return True: the virtual clock always counts as synchronised."""
         return True
 
-    async def send(self, frame: Frame, *, deadline_ns: int) -> None:  # noqa: ARG002 - never full
+    async def send(
+        self,
+        frame: Frame,
+        *,
+        deadline_ns: int,  # noqa: ARG002 - never full
+        is_withdrawn: Callable[[], bool] | None = None,  # noqa: ARG002 - never full
+    ) -> None:
         """Record a sent frame."""
         self.send_soon([frame])
 

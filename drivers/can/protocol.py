@@ -84,12 +84,14 @@ class Readings(Protocol):
 class Sender(Protocol):
     """Sends frames on the bus."""
 
-    async def send(self, frame: Frame, *, deadline_ns: int) -> None:
+    async def send(
+        self, frame: Frame, *, deadline_ns: int, is_withdrawn: Callable[[], bool] | None = None
+    ) -> None:
         """Send one frame, and return once it has been transmitted. `deadline_ns` is monotonic.
 
         Raises `LinkError` if the bus is down, and TimeoutError if the deadline passes first, in which case
         the frame is never sent. Raises `UnconfirmedFrameError` if it may have been sent, or may still be; the
-        driver turns that into the outcome `unknown`.
+        driver turns that into the outcome `unknown`. The frame also expires if `is_withdrawn()` at its turn.
         """
         ...
 

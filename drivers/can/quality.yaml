@@ -83,6 +83,9 @@ recordings:
   a recording replayed through a bus and the gateway to the journal and MQTT: {status: done, proof: ["tests/system/test_can.py::test_a_tractor_gives_the_same_values_from_each_recording"]}
   MDF4: {status: todo, why: "MDF4 readers need numpy; loggers that write MDF4 come with a converter to asc"}
 
+commands:
+  an inhibit withdraws the frames of a transfer that has begun: {status: todo, why: "on a congested bus, the frames of an SDO or multi-packet transfer, or a request to clear faults, stay in the transmit queue for up to 1 s"}
+
 tools:
   sniff, record, replay, convert, probe: {status: done, proof: [tests/drivers/can/tools/test_can_tools.py, tests/drivers/can/tools/test_traffic.py]}
   a simulated engine and transmission: {status: done, proof: [tests/drivers/can/test_control_unit.py, "tests/system/test_can.py::test_set_point_reaches_engine_and_silent_engine_gets_bad_quality"]}
@@ -90,6 +93,7 @@ tools:
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance of raw CAN: &exemptions
+  inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: &no-time {status: exempt, why: "a frame has no timestamp; values are timestamped on arrival"}
   gateway-time: *no-time
   event-order: {status: exempt, why: "frames have no timestamps, and arrive in the order in which they were sent"}

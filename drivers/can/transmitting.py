@@ -41,14 +41,19 @@ _NOT_CONFIRMED: Final = (
 class _QueuedFrame:
     """A queued frame. The result of `accepted` is the future of the frame's confirmation."""
 
-    __slots__ = ("accepted", "deadline_ns", "frame")
+    __slots__ = ("accepted", "deadline_ns", "frame", "is_withdrawn")
 
     def __init__(
-        self, frame: Frame, deadline_ns: int, accepted: asyncio.Future[asyncio.Future[str]] | None
+        self,
+        frame: Frame,
+        deadline_ns: int,
+        accepted: asyncio.Future[asyncio.Future[str]] | None,
+        is_withdrawn: Callable[[], bool] | None = None,
     ) -> None:
         self.frame: Final = frame
         self.deadline_ns: Final = deadline_ns
         self.accepted: Final = accepted
+        self.is_withdrawn: Final = is_withdrawn
 
 
 class Transmitter:
@@ -86,7 +91,9 @@ class Transmitter:
             if entry.accepted is not None and not entry.accepted.done():
                 entry.accepted.set_exception(LinkError(reason))
 
-    async def send(self, frame: Frame, *, deadline_ns: int) -> None:
+    async def send(
+        self, frame: Frame, *, deadline_ns: int, is_withdrawn: Callable[[], bool] | None = None
+    ) -> None:
         """Queue a frame and wait until its transmission is confirmed. See `Sender.send`."""
         if self._is_silent:
             raise LinkError("the link cannot send: listen_only is set")
@@ -95,7 +102,7 @@ class Transmitter:
         if not self._has_space(1):
             raise TimeoutError(f"the transmit queue is full: {WAITING_MAX} frames are already waiting")
         accepted: asyncio.Future[asyncio.Future[str]] = asyncio.get_running_loop().create_future()
-        self._add(_QueuedFrame(frame, deadline_ns, accepted))
+        self._add(_QueuedFrame(frame, deadline_ns, accepted, is_withdrawn))
         try:
             await asyncio.wait([accepted], timeout=max(0, deadline_ns - self._clock.monotonic_ns()) / 1e9)
         finally:
@@ -166,6 +173,8 @@ class Transmitter:
         waiting, send, confirmations = self._waiting, self._bus_send, self._confirmations
         while waiting and send is not None:
             entry, now_ns = waiting[0], self._clock.monotonic_ns()
+            if entry.accepted is not None and entry.is_withdrawn is not None and entry.is_withdrawn():
+                entry.accepted.cancel()
             if now_ns > entry.deadline_ns or (entry.accepted is not None and entry.accepted.done()):
                 waiting.popleft()
                 if entry.accepted is None:

@@ -26,6 +26,7 @@ from gateway.client.commands import CommandExecutor, DeviceCommands, command_bou
 from gateway.client.read_back import ReadBack
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Operation, Outcome, RefusalCause
+from gateway.core.late_inhibition import inhibition_check
 from gateway.core.point import Value
 from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON
 
@@ -208,6 +209,7 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
         if session.capacity() <= 0:
             reason = f"too many requests are already queued for {target.device}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
+        request = msgspec.structs.replace(request, is_withdrawn=inhibition_check(command))
         session.submit(request, token=pending, urgent=True)
         self._wake()
         done, _ = await asyncio.wait([pending.end], timeout=left_ns / 1e9)

@@ -30,6 +30,7 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import GatewayError, LinkError
+from gateway.core.late_inhibition import is_withdrawn
 from gateway.core.limit import apply_limit
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
@@ -43,7 +44,7 @@ _CONNECT_STEPS: Final = 6  # TCP, the session, two identities and two Forward Op
 
 
 class _CommandExpiredError(Exception):
-    """A command's deadline passed while it was waiting for the connection."""
+    """A command expired or was inhibited while it was waiting for the connection."""
 
 
 class LogixDriver(DeviceCommands[Target, None]):
@@ -210,7 +211,7 @@ class LogixDriver(DeviceCommands[Target, None]):
 
         def sending() -> None:
             nonlocal sent
-            if not sent and self._clock.monotonic_ns() > command.deadline_monotonic_ns:
+            if not sent and is_withdrawn(command, self._clock):
                 raise _CommandExpiredError
             sent += 1
 

@@ -40,6 +40,7 @@ tools:
   import of L5K files and Micro800 variable lists: {status: todo, why: "not implemented"}
 
 conformance:
+  inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: &no-time {status: exempt, why: "a response has no timestamp; values always get the gateway's time"}
   gateway-time: *no-time
   event-order: {status: exempt, why: "controllers are polled and send no events"}

@@ -36,4 +36,5 @@ tools:
   browsing topics and fields: {status: done, proof: [tests/drivers/mqtt/test_mqtt_browse.py, tests/console/test_browse_page.py]}
   maps for Zigbee2MQTT, Shelly, Tasmota, The Things Stack and ChirpStack: {status: done, how: "written from documentation, not tried with real devices", proof: [tests/pipeline/maps/test_device_maps.py]}
 
-conformance: {}
+conformance:
+  inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}

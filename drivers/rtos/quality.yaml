@@ -52,6 +52,7 @@ firmware:
   settings: {status: done, how: "Zephyr's test firmware has no settings to change, so they are tested with mcumgr-toolkit and the simulated board", proof: *clients}
 
 conformance:
+  inhibited-write: {status: done, proof: [tests/conformance/test_laws.py]}
   device-clock: &no-date {status: exempt, why: "a board reports the age of a value, not a date; the time is computed from the gateway's clock"}
   gateway-time: *no-date
   event-order: {status: exempt, why: "boards are polled for their current values"}

@@ -19,6 +19,7 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import GatewayError, LinkError
+from gateway.core.late_inhibition import inhibition_check
 from gateway.core.point import Value
 from gateway.core.written_values import is_same_value
 
@@ -172,19 +173,24 @@ class BoardWriter:
             )
         number = await (self._point(address) if address.kind == "point" else self._number(address))
         within_s = (command.deadline_monotonic_ns - self._clock.monotonic_ns()) / 1e9
+        is_inhibited = inhibition_check(command)
         if address.kind == "point":
-            await self._agent.set_point(number, value, within_s=within_s)
+            await self._agent.set_point(number, value, within_s=within_s, is_withdrawn=is_inhibited)
         elif address.is_start:
-            await self._agent.start_job(number, within_s=within_s)
+            await self._agent.start_job(number, within_s=within_s, is_withdrawn=is_inhibited)
         else:
-            await self._control(target, number, value, within_s)
+            await self._control(target, number, value, within_s, is_inhibited)
 
-    async def _control(self, target: Target, number: int, value: Number, within_s: float) -> None:
+    async def _control(
+        self, target: Target, number: int, value: Number, within_s: float, is_inhibited: Callable[[], bool]
+    ) -> None:
         control, for_ms = _CONTROLS[target.address.figure], target.lease_ns // 1_000_000
         if control != "priority":
             for_ms, value = (for_ms if value else 0), 0
         try:
-            await self._agent.control(control, number, for_ms=for_ms, value=int(value), within_s=within_s)
+            await self._agent.control(
+                control, number, for_ms=for_ms, value=int(value), within_s=within_s, is_withdrawn=is_inhibited
+            )
         except BoardRejectedError as error:
             if error.is_not_supported:
                 raise self._not_supported(target.address) from error

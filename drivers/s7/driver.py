@@ -31,6 +31,7 @@ from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameDirection, FrameLog
+from gateway.core.late_inhibition import is_withdrawn
 from gateway.core.limit import apply_limit
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
@@ -43,7 +44,7 @@ REJECTED_RETRY_NS: Final = 10_000_000_000  # delay before a rejected variable is
 
 
 class _CommandExpiredError(Exception):
-    """A command's deadline passed while it was waiting for the connection."""
+    """A command expired or was inhibited while it was waiting for the connection."""
 
 
 class S7Driver(DeviceCommands[Target, None]):
@@ -236,7 +237,7 @@ class S7Driver(DeviceCommands[Target, None]):
 
         def sending() -> None:
             nonlocal is_sent
-            if self._clock.monotonic_ns() > command.deadline_monotonic_ns:
+            if is_withdrawn(command, self._clock):
                 raise _CommandExpiredError
             is_sent = True
 

@@ -46,6 +46,9 @@ class Request(msgspec.Struct, eq=False, kw_only=True):
     rest_ns: int = 0  # pause after the response before the next request is sent
     # returns a 32-byte MAC of the preceding bytes, which ends the message
     sign: Callable[[bytes], bytes] | None = None
+    is_withdrawn: Callable[[], bool] | None = (
+        None  # while it returns True, the request is not sent or repeated
+    )
 
     answer: Mapping[str, Value] | None = None
     error: tuple[int, int | None] | None = None  # (code, group) if the board returned an error
@@ -58,6 +61,10 @@ class Request(msgspec.Struct, eq=False, kw_only=True):
     def has_timed_out(self) -> bool:
         """Whether the board has been unresponsive for as long as all attempts of this request would take."""
         return self.silent_ns >= max(self.attempts, SILENT_TIMEOUTS) * self.timeout_ns
+
+    def may_be_sent(self) -> bool:
+        """Return whether the caller still wants the request to be sent."""
+        return self.is_withdrawn is None or not self.is_withdrawn()
 
     def error_text(self) -> str:
         """Return the description of the board's error, or an empty string if there is none."""
@@ -85,6 +92,8 @@ class SmpSession:
         self._version = NEWEST_VERSION
         self._number = first_number % 256
         self._queue: deque[Request] = deque()
+        self._withdrawn: list[Request] = []  # taken from the queue; `on_deadline` returns them
+        self._withdrawn_ns = 0
         self._current: Request | None = None
         self._encoded = b""
         self._attempts = 0
@@ -142,8 +151,12 @@ class SmpSession:
 
         On a serial port, this is one line at a time at the speed of the wire.
         """
-        if self._current is None and self._queue and now_ns >= self._paused_until_ns:
-            self._start_next(now_ns)
+        while self._current is None and self._queue and now_ns >= self._paused_until_ns:
+            if self._queue[0].may_be_sent():
+                self._start_next(now_ns)
+            else:
+                self._queue[0].reason, self._withdrawn_ns = "withdrawn before it was sent", now_ns
+                self._withdrawn.append(self._queue.popleft())
         if self._reader is None:
             sent, self._lines = list(self._lines), deque()
             return sent
@@ -159,7 +172,7 @@ class SmpSession:
 
     def lost(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - as above
         """Mark all unfinished requests as lost when the connection closes, and return them."""
-        finished = self._pending()
+        finished, self._withdrawn = self._withdrawn + self._pending(), []
         for request in finished:
             request.is_lost = True
         self._end_current()
@@ -173,6 +186,7 @@ class SmpSession:
         times = (
             self._deadline_ns,
             self._retry_at_ns,
+            self._withdrawn_ns if self._withdrawn else None,
             self._next_line_ns if self._lines else None,
             self._pause_deadline_ns(),
         )
@@ -180,6 +194,9 @@ class SmpSession:
 
     def on_deadline(self, now_ns: int) -> list[Request]:
         """Handle an expired timer: retry after a busy response, or time out the current request."""
+        if self._withdrawn:
+            withdrawn, self._withdrawn = self._withdrawn, []
+            return withdrawn + self.on_deadline(now_ns)
         request = self._current
         if request is None:
             return []
@@ -203,7 +220,8 @@ class SmpSession:
         for queued in failed:
             queued.reason = f"no response within {queued.silent_ns / 1e9:g} s to the preceding requests"
             self._queue.remove(queued)
-        if request.may_repeat and self._attempts < request.attempts and not request.has_timed_out:
+        has_attempts = self._attempts < request.attempts and not request.has_timed_out
+        if request.may_repeat and has_attempts and request.may_be_sent():
             self._send(request, now_ns)
             return failed
         times = f", sent {self._attempts} times" if self._attempts > 1 else ""

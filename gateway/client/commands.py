@@ -17,6 +17,7 @@ from gateway.client.read_back import ReadBack, Verification
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Operation, Outcome, RefusalCause
+from gateway.core.late_inhibition import reject_if_inhibited
 from gateway.core.point import Value
 
 SELECTIONS_MAX: Final = 256
@@ -202,6 +203,10 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
                 if isinstance(select_result, CommandResult):
                     return select_result.of_selection()
                 selection = select_result
+            if (rejection := reject_if_inhibited(command)) is not None:
+                if selection is not None:
+                    await self._commands.cancel(target, command.value, selection)
+                return rejection
             return await self._operate(command, target, selection, on_sent)
         finally:
             self._slots[command.device].leave()

@@ -1,4 +1,8 @@
-"""Lets a driver check whether a tag was inhibited while its command waited for its turn."""
+"""Lets a driver check whether a tag was inhibited while its command waited for its turn.
+
+Only a driver knows when a write leaves its queue, so it calls the check there and reports the command as not
+sent. `with_inhibit_as_cause` then gives the result its reason.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,7 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Final
 
+from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 
 INHIBITION: Final[ContextVar[Callable[[str], str] | None]] = ContextVar("inhibition", default=None)
@@ -23,3 +28,15 @@ def reject_if_inhibited(command: Command) -> CommandResult | None:
     inhibition = INHIBITION.get()
     reason = "" if inhibition is None else inhibition(command.target)
     return command.result(Outcome.REJECTED, reason, cause=RefusalCause.INHIBITED) if reason else None
+
+
+def is_withdrawn(command: Command, clock: Clock) -> bool:
+    """Return whether a command has expired or is inhibited. Call it within `execute`, just before sending."""
+    return clock.monotonic_ns() > command.deadline_monotonic_ns or reject_if_inhibited(command) is not None
+
+
+def with_inhibit_as_cause(command: Command, result: CommandResult) -> CommandResult:
+    """Return the inhibit's rejection for an unsent command whose tag is inhibited now, otherwise `result`."""
+    if result.outcome in {Outcome.EXPIRED, Outcome.REJECTED} and result.cause is not RefusalCause.DEVICE:
+        return reject_if_inhibited(command) or result
+    return result

@@ -236,3 +236,12 @@ def test_waiting_switches_keep_their_order_and_obey_a_late_inhibit() -> None:
         assert executor.levels()[0].depth == 0
 
     run_script(script, at_once=1)
+
+
+def test_an_inhibit_during_the_select_cancels_the_selection() -> None:
+    async def script(executor: Executor, device: Device) -> None:
+        INHIBITION.set(lambda _target: "inhibited by anna" if device.done else "")
+        assert (await executor.execute(command("s"), noop)).cause is RefusalCause.INHIBITED
+        assert device.done == [("select", 1.0), ("forget", 1)]
+
+    run_script(script)

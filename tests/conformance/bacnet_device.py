@@ -65,6 +65,9 @@ class BacnetDevice(Adapter):
     def silence(self):
         self.peer.is_silent = True
 
+    def hold_responses(self):
+        self.silence()
+
     def resume(self):
         peer, flow = self.peer, self.objects[FLOW]
         peer.is_silent, peer.ignored, peer.system_status, peer.write_fault = False, set(), 0, None

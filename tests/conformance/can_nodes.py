@@ -33,6 +33,9 @@ class Bus(Adapter):
     def silence(self):
         self.is_silent = True
 
+    def hold_responses(self):
+        self.cable.hold_responses()
+
     def resume(self):
         self.is_silent = self.is_flow_silent = False
         self.write_fault = None

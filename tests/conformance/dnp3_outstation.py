@@ -63,6 +63,9 @@ class Dnp3Outstation(Adapter):
     def silence(self):
         self.is_silent = True
 
+    def hold_responses(self):
+        self.cable.hold_responses()
+
     def resume(self):
         if self.is_flow_offline:
             self.set_value(FLOW, self.inputs[1][-1])

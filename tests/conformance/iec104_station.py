@@ -81,6 +81,9 @@ class Iec104Station(Adapter):
     def silence(self):
         self.cable.stall()
 
+    def hold_responses(self):
+        self.cable.hold_responses()
+
     def resume(self):
         if self.is_flow_invalid:
             self.set_value(FLOW, self.values[FLOW])

@@ -71,6 +71,9 @@ class LogixController(Adapter):
     def silence(self):
         self.is_silent = True
 
+    def hold_responses(self):
+        self.cable.hold_responses()
+
     def resume(self):
         self.is_silent = self.is_flow_silent = self.is_flow_missing = self.ignores_reads = False
         self.controller.is_running = True

@@ -50,6 +50,9 @@ class ModbusDevice(Adapter):
     def silence(self):
         self.is_silent = True
 
+    def hold_responses(self):
+        self.cable.hold_responses()
+
     def resume(self):
         self.is_silent = self.is_flow_silent = self.is_flow_missing = self.is_unit_unreachable = False
         self.is_failing = False

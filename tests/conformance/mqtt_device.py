@@ -60,6 +60,9 @@ class MqttSensor(Adapter):
     def silence(self):
         self.is_silent = True
 
+    def hold_responses(self):
+        self.cable.hold_responses()
+
     def resume(self):
         self.is_silent = self.is_flow_silent = self.is_withholding = False
         self.write_fault = None

@@ -104,6 +104,9 @@ class OpcUaServer(Adapter):
     def silence(self):
         self.cable.stall()
 
+    def hold_responses(self):
+        self.cable.hold_responses()
+
     def resume(self):
         self.is_flow_missing = self.is_flow_silent = self.is_publishing_stuck = False
         self.write_fault = None

@@ -47,6 +47,9 @@ class RtosBoard(Adapter, asyncio.DatagramProtocol):
     def silence(self):
         self.is_silent = True
 
+    def hold_responses(self):
+        self.silence()
+
     def resume(self):
         self.is_silent = self.is_flow_silent = self.is_flow_missing = False
         self.write_fault = None

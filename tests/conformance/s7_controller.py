@@ -50,6 +50,9 @@ class S7Controller(Adapter):
     def silence(self):
         self.is_silent = True
 
+    def hold_responses(self):
+        self.cable.hold_responses()
+
     def resume(self):
         self.is_silent = self.is_flow_silent = self.is_flow_missing = self.is_stopped = False
         self.ignores_reads = False

@@ -66,6 +66,9 @@ class SparkplugNode(Adapter):
         self.is_broker_down = True
         self.writer.transport.abort()
 
+    def hold_responses(self):
+        self.ignores_write = True
+
     def resume(self):
         has_changed = self.is_silent or self.is_flow_missing
         self.bd_seq += self.is_silent

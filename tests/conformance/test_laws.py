@@ -90,6 +90,12 @@ def test_laws_with_the_real_clock(name):
     asyncio.run(main())
 
 
+def test_every_shipped_driver_that_writes_is_checked_for_inhibits():
+    for name in SUBJECTS:
+        laws = laws_of(name)
+        assert ("inhibited-write" in laws) == ("command-outcomes" in laws), name
+
+
 def test_every_shipped_value_driver_is_a_subject():
     value_drivers = {
         path.parent for path in ROOT.glob("drivers/*/plugin.py") if "def client(" in path.read_text()

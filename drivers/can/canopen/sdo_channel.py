@@ -28,6 +28,7 @@ class Transfer(msgspec.Struct, frozen=True):
     value: bytes | None = None  # the data to write, or None to read
     latest_ns: int = 1 << 62  # monotonic deadline for starting the transfer
     expired: Callable[[], None] = _nothing  # called instead of `done` if it never started
+    is_withdrawn: Callable[[], bool] | None = None  # called at its turn; True makes it expire
 
 
 class SdoChannel:
@@ -87,7 +88,7 @@ class SdoChannel:
             transfer, self._waiting = self._waiting or self._next_transfer(now_ns), None
             if transfer is None:
                 return
-            if now_ns > transfer.latest_ns:
+            if now_ns > transfer.latest_ns or (transfer.is_withdrawn is not None and transfer.is_withdrawn()):
                 transfer.expired()
             elif not self._start_transfer(transfer, now_ns):
                 self._waiting, self._retry_at_ns = transfer, now_ns + SEND_RETRY_NS

@@ -17,6 +17,7 @@ from drivers.can.wire.canopen.sdo_client import SdoResult
 from gateway.config.scalars import choice
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import LinkError
+from gateway.core.late_inhibition import inhibition_check
 from gateway.core.point import Value
 
 NMT_COMMANDS: Final = {
@@ -63,7 +64,11 @@ async def write(node: Node, tag: ObjectTag | None, command: Command, sender: Sen
     try:
         if tag is None:
             data = nmt_data(NMT_COMMANDS[str(command.value)], node.plan.number)
-            await sender.send((NMT, data, 0), deadline_ns=command.deadline_monotonic_ns)
+            await sender.send(
+                (NMT, data, 0),
+                deadline_ns=command.deadline_monotonic_ns,
+                is_withdrawn=inhibition_check(command),
+            )
             node.on_nmt_command(data)
             return None
         if node.is_offline or node.state is State.STOPPED:
@@ -86,7 +91,9 @@ async def write(node: Node, tag: ObjectTag | None, command: Command, sender: Sen
                 raise WriteRejectedError(f"{tag}: {result.reason}", RefusalCause.DEVICE)
         else:
             frame = (pdo.identifier, await _build_pdo_data(node, pdo, tag.place, data, command), 0)
-            await sender.send(frame, deadline_ns=command.deadline_monotonic_ns)
+            await sender.send(
+                frame, deadline_ns=command.deadline_monotonic_ns, is_withdrawn=inhibition_check(command)
+            )
     except WriteRejectedError as rejection:
         return command.result(
             Outcome.REJECTED, str(rejection), cause=rejection.cause, is_passing=rejection.is_passing
@@ -132,7 +139,7 @@ async def _transfer(node: Node, key: ObjectKey, value: bytes | None, command: Co
             completed.set_result(result)
 
     latest_ns = command.deadline_monotonic_ns
-    node.request(Transfer(key, on_done, value, latest_ns, partial(on_done, None)))
+    node.request(Transfer(key, on_done, value, latest_ns, partial(on_done, None), inhibition_check(command)))
     result = await completed
     if result is None:
         raise WriteRejectedError(

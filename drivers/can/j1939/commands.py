@@ -21,6 +21,7 @@ from gateway.core import command as results
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, RefusalCause
 from gateway.core.errors import LinkError
+from gateway.core.late_inhibition import inhibition_check, reject_if_inhibited
 from gateway.core.point import Value
 
 FRAME_BYTES_MAX: Final = 8
@@ -176,7 +177,9 @@ class Commands:
 
     async def _send(self, command: Command, frame: Frame) -> CommandResult | None:
         try:
-            await self._sender.send(frame, deadline_ns=command.deadline_monotonic_ns)
+            await self._sender.send(
+                frame, deadline_ns=command.deadline_monotonic_ns, is_withdrawn=inhibition_check(command)
+            )
         except LinkError as error:
             return _rejected_as_offline(command, str(error))
         except TimeoutError as error:
@@ -184,9 +187,14 @@ class Commands:
         return None
 
     async def _send_long(self, command: Command, frame: Frame) -> CommandResult | None:
+        if (
+            rejection := reject_if_inhibited(command)
+        ) is not None:  # it may have waited for the message's lock
+            return rejection
         started_ns = self._clock.monotonic_ns()
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         number, outcomes = self._start_transfer(frame)
+        self._transport.sender.withdraw_if(number, inhibition_check(command))
         self._outcomes[number] = future
         for outcome in outcomes:
             self.finish(outcome)
@@ -200,7 +208,8 @@ class Commands:
         finally:
             del self._outcomes[number]
         if isinstance(result, NotSent):
-            return command.result(results.Outcome.UNKNOWN, result.reason)
+            failure = results.Outcome.REJECTED if result.is_withdrawn else results.Outcome.UNKNOWN
+            return command.result(failure, result.reason)
         if split(frame[0]).destination == GLOBAL:  # no node acknowledges a broadcast
             await self._sender.flush(since_ns=started_ns)
         return None

@@ -22,6 +22,7 @@ from gateway.config.site import LinkSpec
 from gateway.core.bounded import Level
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import LinkError, Problem
+from gateway.core.late_inhibition import inhibition_check
 from gateway.core.point import Value
 
 BYTES_MAX: Final = 8  # of a classic CAN frame
@@ -206,7 +207,11 @@ class SignalsProtocol:
             frame = sender.frame(data, clock.wall_ns())
             try:
                 with sender.sending(writable, clock):
-                    await self._host.sender.send(frame, deadline_ns=command.deadline_monotonic_ns)
+                    await self._host.sender.send(
+                        frame,
+                        deadline_ns=command.deadline_monotonic_ns,
+                        is_withdrawn=inhibition_check(command),
+                    )
             except TimeoutError as error:
                 return command.result(Outcome.EXPIRED, str(error), is_passing=True)
             except LinkError as error:

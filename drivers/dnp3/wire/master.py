@@ -89,6 +89,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     `late`: callback that builds the objects at send time from the monotonic time; used to set the clock.
     `repeats`: how often the identical request is resent if no response arrives; an outstation responds to a
     repeated request without executing it twice. `selection`: token of the SELECT that this OPERATE follows.
+    `is_withdrawn`: called when its turn comes; if it returns True, the request fails without being sent.
     """
 
     function: Function
@@ -96,6 +97,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     late: Callable[[int], tuple[Objects, ...]] | None = None
     repeats: int = 0
     selection: object = None
+    is_withdrawn: Callable[[], bool] | None = None
 
 
 class Counters(msgspec.Struct, kw_only=True):
@@ -371,6 +373,10 @@ class MasterSession:
 
     def _encode(self, waiting: QueuedRequest, now_ns: int) -> bytes | None:
         request = waiting.request
+        if request.is_withdrawn is not None and request.is_withdrawn():
+            self.release(request.selection)
+            self._events.append(Failed(waiting.token, sent=False, reason="withdrawn before it was sent"))
+            return None
         if request.function == Function.OPERATE and self._selected is None:
             self._events.append(Failed(waiting.token, sent=False, reason="the selection is no longer active"))
             return None

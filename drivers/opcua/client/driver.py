@@ -51,6 +51,7 @@ from gateway.core.driver import DiscoveredTagsCallback, LinkReport, LinkState, P
 from gateway.core.errors import LinkError
 from gateway.core.float32 import as_singles, shortest_singles
 from gateway.core.frames import FrameDirection, FrameLog
+from gateway.core.late_inhibition import is_withdrawn
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.core.wire_counts import WireCounts
@@ -339,6 +340,8 @@ class OpcUaClient(DeviceCommands[Item, None]):
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.VALUE)
         except (OSError, LinkError, ua.UaError) as error:
             return self._offline(command, describe_error(error))
+        if is_withdrawn(command, self._clock):
+            return command.result(Outcome.EXPIRED, "the command expired while the node's type was read")
         try:
             status = await writer.write(node, prepared)
         except (RejectedError, UnconfirmedError, OSError, LinkError, ua.UaError) as error:

@@ -15,7 +15,7 @@ from gateway.core.command import (
     Outcome,
 )
 from gateway.core.errors import StorageError
-from gateway.core.late_inhibition import INHIBITION
+from gateway.core.late_inhibition import INHIBITION, with_inhibit_as_cause
 from gateway.core.ports import CommandTarget
 from gateway.pipeline.commands.admission import Admission
 from gateway.pipeline.commands.audit import (
@@ -107,6 +107,7 @@ class Execution:
         if result.outcome is Outcome.ACCEPTED:
             reason = "the driver returned no final outcome"
             return command.result(Outcome.UNKNOWN, reason)
+        result = with_inhibit_as_cause(command, result)
         return result if result.id == command.id else msgspec.structs.replace(result, id=command.id)
 
 

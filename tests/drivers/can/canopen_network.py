@@ -142,7 +142,9 @@ class Network:
             self._queue += frames
         return not self.is_full
 
-    async def send(self, frame: Frame, *, deadline_ns: int) -> None:
+    async def send(
+        self, frame: Frame, *, deadline_ns: int, is_withdrawn: Callable[[], bool] | None = None
+    ) -> None:
         if not self.send_soon([frame]):
             raise TimeoutError
 

@@ -5,7 +5,7 @@ The test injects frames, advances time and checks readings.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -127,7 +127,9 @@ class Bench:
 
     # The sender
 
-    async def send(self, frame: Frame, *, deadline_ns: int) -> None:
+    async def send(
+        self, frame: Frame, *, deadline_ns: int, is_withdrawn: Callable[[], bool] | None = None
+    ) -> None:
         if self.is_full:
             raise TimeoutError
         self.sent.append(frame)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from drivers.can.assemble import compile_link
@@ -66,7 +66,9 @@ class Rig:
 
     # Sender
 
-    async def send(self, frame: Frame, *, deadline_ns: int) -> None:
+    async def send(
+        self, frame: Frame, *, deadline_ns: int, is_withdrawn: Callable[[], bool] | None = None
+    ) -> None:
         if self.reason:
             raise LinkError(self.reason)
         self.sent.append(frame)

@@ -203,3 +203,20 @@ def test_an_expired_change_is_neither_repeated_nor_sent(lost, error, sent):
 
     board.handle = lossy
     run_with_board(work, board)
+
+
+def test_a_withdrawn_change_is_not_repeated():
+    board, commands = simulated_board(), []
+    respond = board.handle
+
+    def lossy(request, now_us):
+        commands.append(read_message(request).command)
+        return None if commands[-1] == SET else respond(request, now_us)
+
+    async def work(_board, agent):
+        with pytest.raises(OutcomeUnknownError):
+            await agent.set_point(1, 50, is_withdrawn=lambda: SET in commands)
+        assert commands.count(SET) == 1
+
+    board.handle = lossy
+    run_with_board(work, board)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections import deque
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -60,6 +61,7 @@ class NotSent(msgspec.Struct, frozen=True):
 
     number: int
     reason: str
+    is_withdrawn: bool = False  # its transfer never started
 
 
 Outcome = Sent | NotSent
@@ -85,6 +87,7 @@ class _Transmission(msgspec.Struct, kw_only=True):
     again: int = 0  # packets requested by a repeated clear-to-send
     deadline_ns: int = 0
     limit_ns: int = 0  # overall deadline, since a receiver can hold or re-request forever
+    is_withdrawn: Callable[[], bool] | None = None
 
 
 class Sender:
@@ -137,6 +140,12 @@ class Sender:
         if waiting is not None:
             self._waiting.remove(waiting)
         return waiting is not None
+
+    def withdraw_if(self, number: int, is_withdrawn: Callable[[], bool]) -> None:
+        """Withdraw a queued message if `is_withdrawn()` when its turn comes."""
+        for message in self._waiting:
+            if message.number == number:
+                message.is_withdrawn = is_withdrawn
 
     def control(self, control: Control, source: int, now_ns: int, *, is_extended: bool) -> list[Outcome]:
         """Handle a control message addressed to the gateway."""
@@ -250,9 +259,12 @@ class Sender:
 
     def _end(self, message: _Transmission, outcome: Outcome, now_ns: int) -> list[Outcome]:
         del self._active[message.destination]
-        for following in self._waiting:
+        outcomes = [outcome]
+        for following in list(self._waiting):
             if following.destination == message.destination:
                 self._waiting.remove(following)
-                self._start_transfer(following, now_ns)
-                break
-        return [outcome]
+                if following.is_withdrawn is None or not following.is_withdrawn():
+                    self._start_transfer(following, now_ns)
+                    break
+                outcomes.append(NotSent(following.number, "withdrawn before it was sent", is_withdrawn=True))
+        return outcomes

@@ -58,6 +58,26 @@ def test_send_waits_on_full_queue_until_deadline() -> None:
     run(main())
 
 
+def test_frame_that_is_withdrawn_in_the_queue_is_never_sent() -> None:
+    async def main() -> None:
+        queue, withdrawn = Queue(room=0), asyncio.Event()
+        transmitter = open_transmitter(queue)
+        first = asyncio.ensure_future(
+            transmitter.send(
+                (1, b"", 0), deadline_ns=LoopClock().monotonic_ns() + 10**10, is_withdrawn=withdrawn.is_set
+            )
+        )
+        await asyncio.sleep(0.1)
+        withdrawn.set()
+        queue.room = 5
+        await send_within(transmitter, 2, 100)
+        with pytest.raises(TimeoutError):
+            await first
+        assert queue.taken == [2]
+
+    run(main())
+
+
 def test_queued_frames_are_discarded_when_bus_goes_down() -> None:
     async def main() -> None:
         queue = Queue(room=0)

@@ -11,6 +11,7 @@ from drivers.can.j1939.address import parse
 from drivers.can.j1939.keys import J1939DeviceKeys
 from drivers.can.wire.frame import EXTENDED
 from gateway.core.alarms import AlarmPriority
+from gateway.core.late_inhibition import INHIBITION
 from tests.drivers.can.j1939_bench import MS, Bench, S, command
 
 LINK = "links: {bus: {driver: can, channel: can0}}"
@@ -387,6 +388,25 @@ def test_long_command_that_expires_in_queue_is_never_sent() -> None:
         assert result.outcome.value == "expired"
         bench.wait(22 * S)
         assert await first is None
+
+    asyncio.run(write())
+    assert [frame for frame in bench.pop_sent() if "12FF00" in frame] == []
+
+
+def test_long_command_that_is_inhibited_in_queue_is_never_sent() -> None:
+    site = COMMANDS.replace("pgn:0:8|16@1+ (0.125,0)", "pgn:0xFF11:792|8@1+")
+    bench = ready(NODE + site.replace("CCVS1.ParkingBrakeSwitch", "pgn:0xFF12:792|8@1+"))
+
+    async def write() -> None:
+        inhibited: dict[str, str] = {}
+        INHIBITION.set(lambda target: inhibited.get(target, ""))
+        writes = asyncio.gather(
+            *[bench.protocol.write(command("engine", tag, 1)) for tag in ("speed", "cruise")]
+        )
+        await asyncio.sleep(0)
+        inhibited["engine/cruise"] = "inhibited by anna"
+        bench.wait(5 * S)
+        assert [result and result.outcome.value for result in await writes] == [None, "rejected"]
 
     asyncio.run(write())
     assert [frame for frame in bench.pop_sent() if "12FF00" in frame] == []
