@@ -321,18 +321,16 @@ class Historian:
         for lane in self._lanes:
             lane_segments: IndexedSegments = []
             for segment in lane.log.segments():
-                if not segment.committed:
-                    continue  # on a full or slow disk, its file does not exist yet
                 segment_index = lane.places.for_segment(segment)
-                if segment_index is None:
+                if segment_index is None and segment.committed:
                     try:
                         segment_index = lane.places.read(self._filesystem, segment)
                     except FileNotFoundError:
                         raise SegmentGoneError(segment.name) from None
                     yield
-                if not segment_index.runs and is_trimmed(segment):
+                if segment_index is not None and not segment_index.runs and is_trimmed(segment):
                     lane_segments.clear()  # an older value would stay in effect across the removed ones
-                else:
+                elif segment_index is not None:
                     lane_segments.append((segment, self._corrected_index(lane, segment, segment_index)))
             segments_by_lane[lane.name] = lane_segments
             yield

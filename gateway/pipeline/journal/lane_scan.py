@@ -106,6 +106,8 @@ class LaneScan:
         """Return the names of the requested points that a segment defines. Raises `SegmentGoneError`."""
         if segment_index.columnar is not None:
             return self._columnar.names(Part(segment, segment_index, 0, 0))
+        if not segment.committed:
+            return set()  # on a full or slow disk, its file does not exist yet
         file = self._open(segment)
         self._without = frozenset()
         try:
@@ -156,6 +158,8 @@ class LaneScan:
         self._without = without
         if not part.first:
             self._check_missing_segment(segment)
+        if not segment.committed:
+            return
         file = self._open(segment)
         try:
             self._picks = {}
