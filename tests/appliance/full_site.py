@@ -131,6 +131,7 @@ class FullSite(FleetMember):
             "POST", "/users", {"name": "otto", "role": "operator", "password": USER_PASSWORD}, session
         )
         self.request("PUT", "/config/secrets/webhook", {"value": "set in the console"}, session)
+        until(self._is_change_over, "the end of the change's probation", within_s=4 * WAIT_S)
         self.request("POST", "/commands/pump/sp", {"value": 7}, self.log_in("otto"))
         self.gateway("inhibit", "pump/run", "--why", "valve 7 is open")
         self.gateway("substitute", "pump/flow", "12", "--why", "the sensor is away")
@@ -138,6 +139,10 @@ class FullSite(FleetMember):
         self.gateway("alarms", "acknowledge", "pump/level:high")
         self.gateway("alarms", "shelve", "pump/heat:high", "--for", "4h", "--why", "known")
         return "users, a token, a secret, a command, interventions, an acknowledged and a shelved alarm"
+
+    def _is_change_over(self) -> bool:
+        """Return whether the last change is committed. Until then, a start from a backup would revert it."""
+        return self.request("GET", "/config/change") is None
 
     def is_used_by_programs(self) -> str:
         run = self.machine.run

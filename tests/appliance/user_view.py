@@ -37,6 +37,7 @@ VOLATILE: Final = re.compile(
     | ^/status\.body\.(time|started|epoch|seq|notices|commands\.last|journal\.commit)
     | ^/status\.body\.health\.(warnings|reasons)  # texts with ages; the components are compared
     | ^/status\.body\.uplinks\.0\.(backlog|line_|in_flight_limit)  # delivery is checked apart
+    | ^/status\.body\.receivers\.\d+\.(accepted|delivered|waiting)$  # they count from the start
     | ^/status\.body\.services\.storage\.watches$  # open requests of this process
     | ^/journal\.body\.(lanes|uplinks\.0\.(batches|bytes))  # as above
     | ^/journal/values\.body\.rows\.0\.to$  # a gap ends with the first record of any lane, to the millisecond
