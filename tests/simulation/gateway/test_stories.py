@@ -72,6 +72,14 @@ def test_the_oracle_notices_a_falsified_trace():
         assert kind in [violation.kind for violation in laws.check(falsified)]
 
 
+def test_the_oracle_notices_a_figure_that_continues_past_midnight():
+    trace, violations = run(Story(0, {"clock": {"midnight": 20}, "plc": {}, "meter": {}}, ("wait 30",)))
+    assert violations == []
+    last = trace.noted("figures")[-1]
+    last.data["today"] = last.at_s, "good"
+    assert [violation.kind for violation in laws.check(trace)] == ["wrong figure after midnight: today"]
+
+
 def test_the_oracle_imports_nothing_from_the_product():
     for path in [HERE / "trace.py", *HERE.glob("oracle/*.py")]:
         for module in re.findall(r"^ *(?:from|import) ([\w.]+)(?: import|$)", path.read_text(), re.MULTILINE):
