@@ -80,6 +80,11 @@ class Poller(ReadOnlyDriver):
         """Return no levels: nothing grows with traffic."""
         return ()
 
+    def offline_reason(self, device: str) -> str:
+        """Return why the device is unreachable, or an empty string."""
+        health = self._polling.devices[device]
+        return self.reason_down if self.state is LinkState.DOWN or health.is_demoted else ""
+
     async def _read(self, layout: Layout) -> Reading:
         plan = self._parts.devices[layout.device]
         try:

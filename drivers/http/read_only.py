@@ -18,10 +18,6 @@ class ReadOnlyDriver:
     def __init__(self) -> None:
         self.bodies: Final[dict[str, tuple[bytes, int]]] = {}  # target → the body and its monotonic time
 
-    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - the same for all
-        """Return why no device accepts commands."""
-        return _READ_ONLY
-
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:  # noqa: ARG002
         """Reject a command. The configuration allows no writable tag."""
         return command.result(Outcome.REJECTED, _READ_ONLY)

@@ -198,6 +198,10 @@ class Webhook(ReadOnlyDriver):
         """Why the gateway does not listen."""
         return self._listener.last_error or "not listening yet"
 
+    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - a silent sender only becomes stale
+        """Return why no sender can reach the gateway, or an empty string."""
+        return self.reason_down if self.state is LinkState.DOWN else ""
+
     def report(self, now_ns: int) -> LinkReport:
         """Return the link's current status."""
         counts, rejections = self._counts, self._rejections

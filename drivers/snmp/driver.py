@@ -84,9 +84,10 @@ class SnmpDriver:
         """Return no levels: nothing grows with traffic."""
         return ()
 
-    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - the same for all
-        """Return why no device accepts commands."""
-        return _READ_ONLY
+    def offline_reason(self, device: str) -> str:
+        """Return why the device is unreachable, or an empty string."""
+        health = self._polling.devices[device]
+        return self.reason_down if self.state is LinkState.DOWN or health.is_demoted else ""
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:  # noqa: ARG002
         """Reject a command. The configuration allows no writable tag."""

@@ -104,7 +104,10 @@ class LinkDriver(CommandTarget, Protocol):
         ...
 
     def offline_reason(self, device: str) -> str:
-        """Return why the device cannot accept commands now, or an empty string if it can."""
+        """Return why the device is unreachable, or an empty string, also if the driver only reads.
+
+        Commands are rejected with this reason, and Sparkplug reports the device as dead.
+        """
         ...
 
 

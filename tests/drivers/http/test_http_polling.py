@@ -89,13 +89,14 @@ def test_dead_paths_do_not_delay_a_working_one(tmp_path):
     async def main():
         async with (
             server({"/ok": response({"v": 1})}) as (url, _),
-            running(tmp_path, {"url": url}, devices) as (_, disk, report),
+            running(tmp_path, {"url": url}, devices) as (driver, disk, report),
         ):
             await asyncio.sleep(12)
             before = len(disk.history("ok/v"))
             await asyncio.sleep(60)
             assert len(disk.history("ok/v")) - before == 60
             assert disk.history("a/v") == [LOST]
+            assert [name for name in devices if not driver.offline_reason(name)] == ["ok"]
             assert report().is_up
 
     in_virtual_time(main)

@@ -78,6 +78,16 @@ def save(folder, config):
     return folder
 
 
+class DriverView:
+    """Returns the driver's report when it is called."""
+
+    def __init__(self, driver, clock):
+        self._driver, self._clock, self.offline_reason = driver, clock, driver.offline_reason
+
+    def __call__(self):
+        return self._driver.report(self._clock.monotonic_ns())
+
+
 @contextlib.asynccontextmanager
 async def polling(folder, objects, devices, **link):
     """Yield the agent, the driver's sink, and a function that returns its report, after the first scan."""
@@ -88,5 +98,5 @@ async def polling(folder, objects, devices, **link):
         driver = compile_site(site).links["agent"].make_driver(sink=disk, clock=clock)
         task = tasks.create_task(driver.run())
         await asyncio.sleep(1.5)
-        yield agent, disk, lambda: driver.report(clock.monotonic_ns())
+        yield agent, disk, DriverView(driver, clock)
         task.cancel()

@@ -86,11 +86,13 @@ def test_a_dead_agent_fails_all_its_devices_together(tmp_path):
     async def main():
         async with polling(tmp_path, {f"{BASE}.{n}": n for n in range(48)}, devices) as (agent, disk, report):
             assert [disk.last(f"p{n}/t")[0] for n in range(48)] == list(range(48))
+            assert report.offline_reason("p1") == ""
             agent.is_silent = True
             await asyncio.sleep(7.1)
             assert {disk.last(f"{name}/t") for name in devices} == {LOST}
             assert report().state is LinkState.DOWN
             assert "no response within 2 s" in report().reason
+            assert "no response within 2 s" in report.offline_reason("p1")
 
     in_virtual_time(main)
 

@@ -244,10 +244,11 @@ class _File:
         self._mount.begin_change()
         disk, real = self._disk, self._real
         size = real.size()
-        fitting = data if disk.room is None else data[: max(0, size + disk.room - offset)]
+        end = max(size, offset)  # a hole takes no space
+        fitting = data if disk.room is None else data[: end + disk.room - offset]
         self._node.undo.append((offset, real.pread(len(fitting), offset) if offset < size else b"", size))
         real.pwrite(fitting, offset)
-        disk.use(max(0, offset + len(fitting) - size))
+        disk.use(max(0, offset + len(fitting) - end))
         disk.bytes_written += len(fitting)
         if len(fitting) < len(data) or disk.write_error:
             raise _error(disk.write_error or errno.ENOSPC)

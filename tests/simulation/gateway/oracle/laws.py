@@ -22,6 +22,7 @@ LAWS = (
     truth.values_are_genuine,
     truth.nothing_frozen_is_good,
     truth.sound_values_are_good,
+    truth.working_devices_are_alive,
     delivery.accepted_values_arrive,
     delivery.accounts_balance,
     delivery.losses_are_reported,

@@ -94,10 +94,24 @@ def sound_values_are_good(timeline: Timeline) -> Iterator[Violation]:
             if value is None or arrival.quality == "good" or value.size:
                 continue
             from_s, to_s = value.made_s - RECOVERY_S, value.replaced_s + trace.receivers[name].min_s
-            read_s = max([to_s, *value.sent_s[:1]])  # an event can be read after it was replaced
+            # An event can be read after it was replaced, and again if a power cut lost the first reading.
+            read_s = max([to_s, *value.sent_s[: bisect_right(value.sent_s, arrival.at_s)]])
             if (
                 timeline.is_calm(trace.tags[value.tag].device, value.made_s, to_s)
                 and not timeline.may_pause(from_s, to_s)
                 and all(abs(clock.offset_s) < 60 for clock in timeline.clocks(from_s, read_s))
             ):
                 yield Violation(f"sound value is not good at {name}", str(arrival))
+
+
+def working_devices_are_alive(timeline: Timeline) -> Iterator[Violation]:
+    """A Sparkplug host is not left with the death of a device that never failed."""
+    trace = timeline.trace
+    end_s = trace.runs[0].to_s
+    if not timeline.is_calm("scada", 0, end_s) or timeline.may_pause(0, end_s):
+        return
+    latest = {a.tag: a for a in trace.arrivals if a.receiver == "scada" and a.at_s < end_s}
+    for tag, arrival in latest.items():
+        is_death = arrival.quality == "bad" and arrival.at_s < end_s - SLACK_S
+        if is_death and timeline.is_calm(trace.tags[tag].device, 0, end_s):
+            yield Violation("working device is dead at scada", str(arrival))
