@@ -73,6 +73,7 @@ class Ledger:
     def attach(self, lane: Priority, cursor: Cursor, outbox: Outbox) -> None:
         """Register the outbox that delivers a cursor's records. Call `detach` before creating it."""
         self._queue(lane, cursor).outbox = outbox
+        cursor.in_memory = outbox.watch_evicted(cursor.request_save)
 
     def detach(self, lane: Priority, cursor: Cursor) -> None:
         """Close the cursor's outbox, if it has one, so that all its waiting records are in the journal."""
@@ -122,7 +123,13 @@ class Ledger:
         queue = self._queues.get((cursor.name, lane))
         if queue is None or queue.cursor is not cursor:
             queue = self._queues[cursor.name, lane] = _Queue(cursor)
-            self.counts(cursor.name).accepted += cursor.accepted
+            counts = self.counts(cursor.name)
+            counts.accepted += cursor.accepted
+            lost, cursor.lost_in_memory = cursor.lost_in_memory, ()
+            for reason, records in lost:
+                counts.accepted += records
+                counts.drop(DropReason(reason), records)
+                cursor.request_save()
         return queue
 
     def _on_loss(self, loss: Loss) -> None:

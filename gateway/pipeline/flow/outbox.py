@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
@@ -359,6 +359,11 @@ class Outbox:
         """Account for the records up to `upto`, which exceeded a limit of the buffer."""
         in_memory = (*self._taken, *(position for _, position, _, _ in self._tail))
         self._unread.evict(reason, records, [position for position in in_memory if position <= upto])
+
+    def watch_evicted(self, on_dropped: Callable[[], None]) -> Iterable[DropReason]:
+        """Return a live view of the evicted records in memory, and call back when one of them is dropped."""
+        self._unread.on_evicted_dropped = on_dropped
+        return self._unread.evicted.values()
 
     def on_thinned(self, records: int) -> None:
         """Account for records that thinning removed from the journal."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final
 
 from gateway.core.accounting import DropReason, RecordCounts
@@ -16,13 +16,14 @@ class StoredCount:
     only if it has to return to the journal.
     """
 
-    __slots__ = ("_counts", "_thinned", "evicted", "has_gap", "lost", "records")
+    __slots__ = ("_counts", "_thinned", "evicted", "has_gap", "lost", "on_evicted_dropped", "records")
 
     def __init__(self, counts: RecordCounts, records: int) -> None:
         self.records = records
         self.lost = 0  # dropped records, except thinned ones
         self.has_gap = False  # something was dropped since the caller last cleared this
         self.evicted: Final[dict[Position, DropReason]] = {}  # records that are only in memory now
+        self.on_evicted_dropped: Callable[[], None] = lambda: None
         self._counts: Final = counts
         self._thinned = 0  # how many of `records` thinning may have removed
 
@@ -31,6 +32,7 @@ class StoredCount:
         self.records += 1
         if self.evicted and (reason := self.evicted.pop(position, None)) is not None:
             self.drop(reason, 1)
+            self.on_evicted_dropped()
 
     def evict(self, reason: DropReason, records: int, in_memory: Collection[Position]) -> None:
         """Drop records that exceeded the buffer, except those of them that are `in_memory`."""

@@ -72,6 +72,7 @@ class SavedCursor(msgspec.Struct, array_like=True, frozen=True):
     dropped_upto: Position
     thinned: int = 0
     thinned_after: Position = (0, 0)
+    in_memory: tuple[tuple[str, int], ...] = ()  # evicted records without an outcome, by drop reason
 
 
 class CursorsRecord(msgspec.Struct, array_like=True, frozen=True):

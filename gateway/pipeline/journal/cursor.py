@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterable
 from typing import Final
 
+from gateway.core.accounting import DropReason
 from gateway.disk.record import Position
 from gateway.pipeline.journal.acknowledged import Acknowledged, Range
 from gateway.pipeline.journal.backlog import Backlog
@@ -53,6 +55,9 @@ class Cursor:
         self.dropped_upto: Position = (0, 0)  # position up to which records were dropped
         self.thinned = 0  # values removed by thinning, over all runs
         self.thinned_after: Position = (0, 0)  # the history may rely on the records from before `full: thin`
+        # An outbox may still deliver evicted records from memory. If it fails to, the next run counts them.
+        self.in_memory: Iterable[DropReason] = ()
+        self.lost_in_memory: tuple[tuple[str, int], ...] = ()  # of the previous run, until counted
         self._acknowledged = Acknowledged(low, ranges, ranges_max=ranges_max)
         self._changed = changed
         self._on_loss = on_loss
@@ -133,6 +138,10 @@ class Cursor:
             self.dropped_upto = max(self.dropped_upto, upto)
             self._on_loss(self.name, cause, count, upto)
 
+    def request_save(self) -> None:
+        """Have the cursor saved, because `in_memory` or `lost_in_memory` has changed."""
+        self._changed()
+
     def saved_state(self) -> SavedCursor:
         """Return the cursor's state for saving."""
         return SavedCursor(
@@ -147,4 +156,5 @@ class Cursor:
             self.dropped_upto,
             self.thinned,
             self.thinned_after,
+            (*self.lost_in_memory, *Counter(reason.value for reason in self.in_memory).items()),
         )

@@ -503,6 +503,7 @@ class Lane:
         )
         cursor.dropped, cursor.dropped_upto = saved_cursor.dropped, saved_cursor.dropped_upto
         cursor.thinned, cursor.thinned_after = saved_cursor.thinned, saved_cursor.thinned_after
+        cursor.lost_in_memory = saved_cursor.in_memory
         cursor.is_configured = False
 
     def _create_cursor(

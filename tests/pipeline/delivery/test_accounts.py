@@ -359,3 +359,20 @@ def test_no_shipped_code_finishes_an_entry_without_an_outcome():
     }
     users = [path.name for path, text in texts.items() if ".acknowledge(" in text and call.search(text)]
     assert sorted(users) == ["outbox_entry.py", "spool.py"]  # `Entry` itself, and the spool's own records
+
+
+def test_a_record_that_expires_in_memory_is_counted_once_after_a_power_cut(play):
+    link = 'driver: dnp3, role: outstation, local: 10, masters: {main: 1}, listen: "127.0.0.1:2404"'
+    text = f'{DEVICE}  s: {{{link}}}\nbridge: [{{from: d/a, to: {{point: "s/ai:0"}}}}]\n'
+
+    async def story(site):
+        await site.begin(text)
+        for _day in range(10):
+            site.clock.boot_ns -= 86_400 * 10**9
+            await asyncio.sleep(2)
+        for _ in range(2):
+            await site.restart()
+            await site.account()
+            assert await site.losses() == {"too_old": site.value}
+
+    play(story)
