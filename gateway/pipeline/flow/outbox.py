@@ -298,6 +298,10 @@ class Outbox:
         """Whether records remain to be read from the journal."""
         return bool(self._holes)
 
+    def live_batches(self) -> list[Batch]:
+        """Return the records that wait in memory and have not been taken."""
+        return [batch for _, _, batch, _ in self._tail]
+
     @property
     def joined(self) -> int:
         """Number of holes that were merged because there were too many."""

@@ -13,6 +13,7 @@ from gateway.core.batch import Batch, Cause
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, STALE, SUBSTITUTED
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry, Position
 from gateway.uplink.sparkplug.deferred import DeferredBatches
 from gateway.uplink.sparkplug.newest import NewestPublished
@@ -77,9 +78,11 @@ class MetricPublisher:
             dead=self.dead.keys() | self.forbidden if self.forbidden else self.dead,
         )
 
-    def changes(self, *, is_behind: bool) -> Iterator[Outgoing]:
+    def changes(self, feed: DeliveryQueue) -> Iterator[Outgoing]:
         """Yield DBIRTH and DDEATH for devices whose state changed. DDEATH waits until the backlog is sent."""
         overflowing = self.deferred.fullest() if self.deferred.is_full else None
+        is_behind = feed.is_behind
+        unsent: set[str] | None = None
         for device in self._node.devices:
             if device in self.forbidden:
                 continue
@@ -89,8 +92,20 @@ class MetricPublisher:
                     continue
                 yield self._device_birth(device)
             if not self.deferred.release(device) and is_gone and not is_behind:
+                if unsent is None:
+                    unsent = self._devices_with_unsent_readings(feed)
+                if device in unsent:
+                    continue  # after DDEATH, its last readings would wait until it returns
                 self.dead[device] = self._plant.position()
                 yield self._node.device_death(device, now_ms=self._now_ms())
+
+    def _devices_with_unsent_readings(self, feed: DeliveryQueue) -> set[str]:
+        return {
+            batch.layout.device
+            for outbox in feed.outboxes()
+            for batch in outbox.live_batches()
+            if _has_reading(batch) and not self._plant.is_calculated(batch.layout)
+        }
 
     def node_data(self) -> Outgoing | None:
         """Return an NDATA message with the node's changed metrics, or None."""

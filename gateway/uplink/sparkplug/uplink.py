@@ -465,9 +465,7 @@ class SparkplugUplink:
             self._forbidden.check(now_ns)
             if not self.node.is_host_doubtful:
                 self._held.release(now_ns)
-            self._sender.out.extend(
-                (message, None) for message in self._publisher.changes(is_behind=self._feed.is_behind)
-            )
+            self._sender.out.extend((message, None) for message in self._publisher.changes(self._feed))
             if self._store is not None:
                 self._store.save(self._publisher.dead, self._publisher.deferred, now_ns)
             self._checks += 1

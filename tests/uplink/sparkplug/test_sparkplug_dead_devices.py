@@ -106,6 +106,18 @@ def test_only_a_reading_from_after_the_death_causes_a_birth(tmp_path: Path) -> N
     run(main())
 
 
+def test_the_last_readings_are_sent_before_the_death(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with running_uplink(tmp_path) as stage:
+            stage.connect()
+            stage.plant.at = (1, 5)
+            stage.plant.gone.add("pump")
+            stage.outbox.put(5, text="last")
+            assert await after(stage, 2) == ["DDATA pump last", "DDEATH pump"]
+
+    run(main())
+
+
 def test_a_full_queue_is_delivered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(deferred, "DEFERRED_MAX", 2)
 

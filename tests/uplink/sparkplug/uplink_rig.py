@@ -117,6 +117,9 @@ class FakeOutbox:
             is_historical=is_stored,
         )
 
+    def live_batches(self) -> list[Batch]:
+        return [batch for batch, is_stored in self.waiting if not is_stored]
+
     def hold(self, entry: Entry) -> None: ...
 
     def acknowledge(self, entry: Entry) -> None:
