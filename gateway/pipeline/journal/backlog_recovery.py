@@ -55,6 +55,7 @@ class BacklogRecovery:
         self._scanned: dict[int, dict[int, RecordList]] = defaultdict(lambda: defaultdict(RecordList))
         self._segments: Sequence[Segment] = ()
         self._elapsed_ns = 0
+        self._undated: list[Slice] = []  # of segments without a footer
 
     def visit(self, segment: Segment, entry: Entry) -> None:
         """Add a record of a segment that has no footer."""
@@ -70,10 +71,17 @@ class BacklogRecovery:
         self._segments = [msgspec.structs.replace(segment) for segment in segments]
         self._elapsed_ns = elapsed_ns
 
+    def set_start(self, elapsed_ns: int) -> None:
+        """Set the running time of the whole journal. After a crash, this lane's own can be much earlier."""
+        self._elapsed_ns = elapsed_ns
+        while self._undated:
+            self._undated.pop().closed_ns = elapsed_ns
+
     def close(self) -> None:
         """Free the memory. Cursors that are restored afterwards have no backlog."""
         self._segments = ()
         self._scanned.clear()
+        self._undated.clear()
 
     def restore(self, cursors: Collection[Cursor]) -> None:
         """Add their stored records to cursors that have no backlog yet. Blocks."""
@@ -115,6 +123,8 @@ class BacklogRecovery:
                 size = size * records // total
                 cursor.backlog.add_slice(Slice(segment.after, segment.last, records, size, ratio, *times))
                 cursor.accepted += records
+                if metadata is None:
+                    self._undated.append(cursor.backlog.slices[-1])
 
     def _read(self, segment: Segment, upto: Position) -> Mapping[int, RecordList]:
         """List a segment's records up to a position.

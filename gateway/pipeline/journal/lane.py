@@ -251,6 +251,7 @@ class Lane:
         if (active := self.log.active) is not None:
             self._counts = Counter(self._recovered_state.stream_counts(active))
             self._sizes = self._stored.sizes(active, self._counts)
+        self._stored.set_start(elapsed_ns)
         if self._new_from is None:
             self._stored.close()
         self.inventory.start_run(epoch, segments, self._recovered_state.stream_counts)
