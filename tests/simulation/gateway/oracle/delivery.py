@@ -174,7 +174,8 @@ def history_gives_way_sparingly(timeline: Timeline) -> Iterator[Violation]:
         faults = timeline.faults("disk", timeline.run_at(sample.at_s).from_s, sample.at_s)
         if not faults or sample.at_s - faults[0].from_s > RESERVE_S:
             continue
-        needed = len(faults) * 1.8 * history.max_bytes / FILES_PER_LIMIT  # the last commit overfills a file
+        sizes = [note.data for note in trace.noted("largest file")]  # the last commit overfills a file
+        needed = len(faults) * max(1.8 * history.max_bytes / FILES_PER_LIMIT, *sizes)
         needed += 2 * timeline.size("history", faults[0].from_s - COMMIT_S, sample.at_s)
         if sample.history["gave_way_bytes_total"] > needed:
             yield Violation("too much history is deleted", f"at {sample.at_s:.1f} s: {sample.history}")

@@ -67,6 +67,8 @@ class Disk(Part):
             self.is_full = True
             self.world.set_fault(self.name, "full")
             self.world.machine.disk.fill()
+            sizes = [path.stat().st_size for path in self.world.machine.state.glob("journal/*/*")]
+            self.world.note(self.name, "largest file", max(sizes, default=0))
 
     async def observe(self) -> None:
         """Note the space that the gateway has freed on a disk that was filled."""
