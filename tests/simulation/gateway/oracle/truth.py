@@ -95,7 +95,9 @@ def sound_values_are_good(timeline: Timeline) -> Iterator[Violation]:
                 continue
             from_s, to_s = value.made_s - RECOVERY_S, value.replaced_s + trace.receivers[name].min_s
             # An event can be read after it was replaced, and again if a power cut lost the first reading.
-            read_s = max([to_s, *value.sent_s[: bisect_right(value.sent_s, arrival.at_s)]])
+            # The DNP3 device records a sending only when it is confirmed, which can follow the arrival.
+            sent_s = value.sent_s[: bisect_right(value.sent_s, arrival.at_s + SLACK_S)]
+            read_s = max(to_s, *sent_s or [arrival.at_s])
             if (
                 timeline.is_calm(trace.tags[value.tag].device, value.made_s, to_s)
                 and not timeline.may_pause(from_s, to_s)
