@@ -22,7 +22,7 @@ from gateway.features.alarms.storage import SavedAlarms
 _log = logging.getLogger("gateway.alarms")
 
 _NAME_BYTES: Final = 255
-_TEXT: Final = "raised before the restart, while the alarm list could not be saved"
+_TEXT: Final = "raised before the restart; its text was not saved"
 
 
 class RunMarks:
@@ -75,7 +75,14 @@ class RunMarks:
 
     def write(self, first_sequence: int | None, unsaved: SavedAlarms | None = None) -> None:
         """Replace the marks. `first_sequence` is None if this run publishes nothing more."""
-        names = set() if first_sequence is None else {f"run,{first_sequence}"}
+        self._replace(set(), first_sequence, unsaved)
+
+    def add(self, first_sequence: int, unsaved: SavedAlarms) -> None:
+        """Mark further faults, and keep the existing marks."""
+        self._replace(set(self._names), first_sequence, unsaved)
+
+    def _replace(self, names: set[str], first_sequence: int | None, unsaved: SavedAlarms | None) -> None:
+        names |= set() if first_sequence is None else {f"run,{first_sequence}"}
         if unsaved is not None:
             names.update(name for name in _fault_names(unsaved) if len(name) <= _NAME_BYTES)
         if names == self._names:

@@ -50,6 +50,7 @@ _log = logging.getLogger("gateway.alarms")
 SAVE_NS_MIN: Final = 1_000_000_000  # minimum interval between saves of process-driven changes
 SAVE_NS_PER_BYTE: Final = 10_000  # a long list is saved less often: at most 100 kB per second
 _UNSAVED_CHANGES: Final = 1_000_000  # sequence numbers that a run may have used after its last save
+_MARKS_PER_SAVE: Final = 100  # each is a file; further faults of a burst wait for the save
 FAULTS: Final = Bound(
     noun="alarm_reported",
     unit="faults",
@@ -109,6 +110,8 @@ class AlarmService(FlowService[AlarmPlan]):
         self._fault_sources: Collection[str] = ()
         self._is_flushing = self._is_stopped = False
         self._is_saved = True
+        self._marked: set[str] = set()  # faults that were raised since the last save
+        self._to_mark: list[AlarmState] = []
         self._save_ns = 0  # earliest time for the next save
 
     def _read(self) -> SavedAlarms:
@@ -289,6 +292,8 @@ class AlarmService(FlowService[AlarmPlan]):
     def _on_change(self, state: AlarmState, before: AlarmState) -> None:
         self._is_saved = False
         self._events.add(state, before)
+        if state.is_active and not before.is_active:
+            self._mark_soon(state)
         if self._register.find(state.name) is None:
             self._history.add(state, removed_while=listed_as(before))
         elif state.is_active is not before.is_active:
@@ -334,6 +339,24 @@ class AlarmService(FlowService[AlarmPlan]):
             if self._events.layout is not None and not self._is_stopped:
                 await self._run_in_thread(partial(self._marks.write, self._first_sequence, self._to_save()))
 
+    def _mark_soon(self, state: AlarmState) -> None:
+        """Mark a new fault at once: the next run can clear it at receivers only if it knows the name."""
+        alarm = self._register.find(state.name)
+        if self._events.layout is None or alarm is None or alarm.spec.check is not None:
+            return
+        if state.name not in self._marked and len(self._marked) < _MARKS_PER_SAVE:
+            self._marked.add(state.name)
+            self._to_mark.append(state)
+            if len(self._to_mark) == 1:
+                self._launch("mark unsaved alarms", self._mark_faults())
+
+    async def _mark_faults(self) -> None:
+        async with self._requests.write_lock:
+            states, self._to_mark = tuple(self._to_mark), []
+            if not self._is_saved and not self._is_stopped:
+                unsaved = SavedAlarms(self._register.last, states, self._reported.to_saved())
+                await self._run_in_thread(partial(self._marks.add, self._first_sequence, unsaved))
+
     def _write(self, saved: SavedAlarms, *, is_publishing: bool) -> int:
         """Save the list and update the marks. Blocks."""
         try:
@@ -349,6 +372,7 @@ class AlarmService(FlowService[AlarmPlan]):
             if self._is_saved:
                 return
             self._is_saved = True  # later changes are included in the next save
+            self._marked.clear()
             saved, size = self._to_save(), [0]
             # Changes that a blocked journal has not written are lost at a stop.
             is_publishing = self._events.layout is not None and (

@@ -8,8 +8,11 @@ import json
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
+from gateway.core.alarms import Fault
 from gateway.features.alarms.events import WAITING_MAX
+from gateway.features.alarms.plan import AlarmPlan
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.alarms.alarm_rig import AlarmRig, compile_config
 from tests.simulation.gateway.machine import Machine
@@ -58,6 +61,24 @@ def test_after_a_crash_each_state_is_published_once_it_is_known(
         rig.scan(level=level)
         await rig.seconds(3)
         assert all(event["active"] for event in await rig.sent())
+
+    run(main())
+
+
+def test_a_fault_that_is_raised_just_before_a_crash_clears_afterwards(tmp_path: Path) -> None:
+    site = compile_config(tmp_path)
+    site.plans = {"alarms": replace(site.plan(AlarmPlan), fault_devices=frozenset({"tank"}))}
+
+    async def main() -> None:
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
+        for _ in range(2):  # the second time, the saved list has it as cleared
+            await rig.seconds(3)
+            rig.service.report("tank", [Fault(code="leak", text="Leak")])
+            await asyncio.sleep(0.05)
+            assert (await states(rig, "tank:leak"))[-1] == "active"
+            rig = await AlarmRig(rig.disk.after_crash(0)).start(site)
+            rig.service.report("tank", [])
+            assert await states(rig, "tank:leak") == ["cleared"]
 
     run(main())
 
