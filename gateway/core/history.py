@@ -17,6 +17,13 @@ PointPredicate: TypeAlias = Callable[[str, str], bool]
 """A predicate that selects points by (device, tag)."""
 
 
+class Moment(NamedTuple):
+    """A moment in the gateway's life. Moments are ordered whatever the wall clock showed."""
+
+    epoch: int
+    monotonic_ns: int
+
+
 class Calendar(NamedTuple):
     """Aggregation interval boundaries in local time, as used by windows."""
 
@@ -75,6 +82,8 @@ class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):
 
     Without `own_ns` they always do.
     """
+    counted_until: Moment | None = None
+    """With `functions`: what happened up to this moment is omitted, even if it is dated within the range."""
 
 
 class Page(msgspec.Struct, frozen=True, kw_only=True):

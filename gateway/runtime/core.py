@@ -218,10 +218,17 @@ class Core:
             is_sure=is_sure,
             counts=counts,
             stopped_ns=stopped_ns,
+            epoch=self._journal.epoch,
         )
         if self.windows is not None:
             windows.adopt(self.windows, now_ns)
         return windows
+
+    def _follow_clock(self) -> None:
+        """Apply a clock step to the windows, so that their spans are not saved with outdated times."""
+        clock = self._clock
+        if self.windows is not None and self.windows.is_clock_stepped(clock.wall_ns(), clock.monotonic_ns()):
+            self.hub.on_clock_step()
 
     def _window_states(self) -> Iterable[Count]:
         return () if self.windows is None else self.windows.states_to_save(self._clock.monotonic_ns)
@@ -250,6 +257,7 @@ class Core:
         for device in self.hub.source_times.devices_to_read():
             self.links.read_now(device)
         self.overrides.expire()
+        self._follow_clock()
         self._counters.maintain(self.hub.counts)
         if self.windows is not None:
             self._spans.save_soon(self.windows.pop_finished_ns())
@@ -260,6 +268,7 @@ class Core:
         """Stop the links, save the counters and server events, and flush the journal."""
         self.written.close()
         await self.links.stop(timeout_s=LINKS_STOP_S)
+        self._follow_clock()
         await self._counters.close(self.hub.counts)
         await self._spans.close(self._window_states)
         await self.server_events.save()

@@ -302,6 +302,17 @@ class Hub:
         self._windows = windows
         self._arm()
 
+    def on_clock_step(self) -> None:
+        """Let the time-window tags follow a clock step now, instead of at their next deadline."""
+        self._advance_windows(self._clock.monotonic_ns())
+        self._arm(not_before_ns=self._clock.monotonic_ns())
+
+    def _advance_windows(self, now_ns: int) -> None:
+        if self._windows is not None and not self.is_blocked():
+            is_sure = not self._marks_time or self._clock.is_synchronised()
+            for derived in self._windows.due(self._clock.wall_ns(), now_ns, is_sure=is_sure):
+                self.put(derived)
+
     def set_resettable_counters(self, counters: ResettableCounters) -> None:
         """Set the counters that clients of servers can reset; call after `set_calculated_tags`."""
         self.resettable_counters = counters
@@ -613,10 +624,8 @@ class Hub:
         if self._virtual is not None and self._virtual.deadline_ns() <= now_ns and not self.is_blocked():
             for derived in self._virtual.due(self._clock.wall_ns(), now_ns):
                 self.put(derived)
-        if self._windows is not None and self._windows.deadline_ns() <= now_ns and not self.is_blocked():
-            is_sure = not self._marks_time or self._clock.is_synchronised()
-            for derived in self._windows.due(self._clock.wall_ns(), now_ns, is_sure=is_sure):
-                self.put(derived)
+        if self._windows is not None and self._windows.deadline_ns() <= now_ns:
+            self._advance_windows(now_ns)
         while heap and heap[0][0] <= now_ns:
             _due_ns, _order, feed = heapq.heappop(heap)
             feed.deadlines.pop()

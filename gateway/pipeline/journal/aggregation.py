@@ -11,6 +11,7 @@ from functools import partial
 from types import MappingProxyType
 from typing import Final, TypeAlias
 
+from gateway.core.history import Moment
 from gateway.core.point import Point
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.core.time_functions import FUNCTIONS
@@ -27,8 +28,6 @@ from gateway.pipeline.journal.query_cache import LastValues, QueryCache
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
 LOOK_BACK_BYTES_MAX: Final = 64 << 20  # limit of the search for initial values; beyond it they are unknown
-# If a run ends this long after the next one starts, the time of its end is not credible.
-_OVERLAP_NS: Final = 3_600_000_000_000
 
 Item: TypeAlias = list[Sample] | Gap
 
@@ -54,6 +53,7 @@ class LaneAggregation:
         functions: tuple[str, ...] = (),
         own_ns: Mapping[str, tuple[int, int]] = MappingProxyType({}),
         continues: bool = True,
+        counted_until: Moment | None = None,
     ) -> None:
         """Initialise the pass.
 
@@ -70,6 +70,7 @@ class LaneAggregation:
         self._functions = functions
         self._own_ns = own_ns
         self._continues = continues
+        self._counted_until = counted_until
         self._parts = parts_spanning(known, spans.from_ns, spans.to_ns)
         self._ahead = parts_spanning(known, spans.to_ns, upto_ns) if spans.to_ns < upto_ns else []
         # for each chunk: the position before it, and its lowest time
@@ -192,7 +193,9 @@ class LaneAggregation:
         if own_ns is not None:
             from_ns, to_ns = max(spans.from_ns, own_ns[0]), min(spans.to_ns, own_ns[1])
             spans = Spans(from_ns, to_ns, spans.every_ns)
-        track = Track(spans, point, self._functions, continues=self._continues)
+        track = Track(
+            spans, point, self._functions, continues=self._continues, counted_until=self._counted_until
+        )
         for sample in self._carried.get(point.name, ()):
             track.add_prior_value(sample.value)
         return track
@@ -301,14 +304,16 @@ def segments_for_range(
 
 
 def run_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:
-    """Return the last time at which a sample is known to hold, which is usually the end of its run."""
+    """Return the end of a sample's run, without the time that the clock has skipped since the sample."""
     run = runs.get(sample.key[0])
     if run is None:
         return sample.time_ns
-    later = (other for other in runs.values() if other.epoch > run.epoch)
-    following = runs.get(run.epoch + 1) or next(later, None)
-    if following is not None and sample.time_ns < following.first_ns < run.last_ns - _OVERLAP_NS:
-        return sample.time_ns  # holding it would cover the time in which the gateway was off
+    if not (sample.monotonic_ns and run.last_monotonic_ns):
+        return run.last_ns
+    skipped_ns = run.last_ns - sample.received_ns - (run.last_monotonic_ns - sample.monotonic_ns)
+    # A device's timestamp belongs to whichever setting of the gateway's clock is nearer to it.
+    if skipped_ns > max(STEP_NS, 2 * (sample.time_ns - sample.received_ns)):
+        return run.last_ns - skipped_ns
     return run.last_ns
 
 

@@ -12,12 +12,13 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Sequence
 from functools import lru_cache
+from itertools import chain
 from typing import Final
 
 import msgspec
 
 from gateway.core.clock import NS_PER_S
-from gateway.core.history import Bucket
+from gateway.core.history import Bucket, Moment
 from gateway.core.point import Point, Value
 from gateway.core.samples import Sample
 from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
@@ -72,10 +73,12 @@ class Track:
         *,
         summary: type[Summary] = Summary,
         continues: bool = True,
+        counted_until: Moment | None = None,
     ) -> None:
         """Initialise the track.
 
         `summary` can be a subclass that collects more. With `continues`, counters start from earlier values.
+        `counted_until` is as in `HistoryQuery`.
         """
         self.point = point
         self.held: Sample | None = None  # the current sample, valid from its timestamp on
@@ -85,6 +88,8 @@ class Track:
         self._functions: Final = _functions(tuple(functions))
         self._carries: Final = any(function.carry for function in self._functions)
         self._continues: Final = continues and self._carries
+        self._counted_until: Final = counted_until
+        self._last_counted: Sample | None = None
         self._outage = _Outage()
         self._earlier: dict[int, Summary] = {}  # by span: up to the end of `_outage`
         self._later: dict[int, Summary] = {}  # by span: after the end of `_outage`
@@ -97,12 +102,15 @@ class Track:
     @property
     def has_data(self) -> bool:
         """Whether any span has data, or a state is carried into the first span."""
+        return any(self._before) or self._has_reached_spans()
+
+    def _has_reached_spans(self) -> bool:
         last, spans = self._outage.last, self._spans
         until_ns = min(self._outage.last_until_ns, spans.to_ns)
         if last is not None and is_usable(last) and max(last.time_ns, spans.from_ns) < until_ns:
             return True
-        summaries = *self._earlier.values(), *self._later.values()
-        return any(self._before) or any(part.count or part.not_good or part.good_ns for part in summaries)
+        summaries = chain(self._earlier.values(), self._later.values())
+        return any(part.count or part.not_good or part.good_ns for part in summaries)
 
     def add_prior_value(self, value: Value) -> None:
         """Add a good value from before the first span, oldest first, for functions that carry a state."""
@@ -114,12 +122,39 @@ class Track:
 
     def start(self, sample: Sample) -> None:
         """Set the initial value: the last one recorded before the samples that will be added."""
+        if not self._skip_counted(sample):
+            self._start(sample)
+
+    def _skip_counted(self, sample: Sample) -> bool:
+        """Return whether a sample is omitted for `counted_until`. Its value still holds from then on."""
+        until = self._counted_until
+        if until is None or (sample.key[0], sample.monotonic_ns) > until:
+            return False
+        if sample.key[0] < until.epoch:
+            return True
+        by_ns = until.monotonic_ns - sample.monotonic_ns
+        if not sample.monotonic_ns or sample.time_ns + by_ns <= self._spans.from_ns + STEP_NS:
+            return False  # the range excludes it already
+        moved = msgspec.structs.replace(
+            sample,
+            time_ns=sample.time_ns + by_ns,
+            received_ns=sample.received_ns + by_ns,
+            monotonic_ns=until.monotonic_ns,
+        )
+        if self._last_counted is None or not is_late(self._last_counted, sample):
+            self._last_counted = sample
+            self._start(moved)
+        return True
+
+    def _start(self, sample: Sample) -> None:
         self.held = sample
         if not is_outage(sample.quality):
             self._outage.end_ns = sample.time_ns
 
     def add_sample(self, sample: Sample) -> None:
         """Add the next value of the run. End the previous run with `hold_until` first."""
+        if self._counted_until is not None and self._skip_counted(sample):
+            return
         current, outage, is_lost = self.held, self._outage, is_outage(sample.quality)
         self._carried = None
         if current is not None and is_late(current, sample):
@@ -282,7 +317,9 @@ class Track:
 
     def _record(self, summaries: dict[int, Summary], sample: Sample, *, is_late: bool) -> None:
         if sample.time_ns < self._spans.from_ns:
-            if self._continues and not is_late and is_usable(sample):
+            # After the clock was set back, an earlier time does not mean an earlier reading.
+            is_prior = self._continues and not is_late and is_usable(sample)
+            if is_prior and (sample.is_stored or not self._has_reached_spans()):
                 self.add_prior_value(sample.value)
         elif sample.time_ns < self._spans.to_ns:
             self._summary_at(summaries, sample.time_ns).record(sample, is_late=is_late)

@@ -334,15 +334,16 @@ def decode_values(data: bytes) -> list[Value]:
     return values
 
 
-def batch_times(entry: Entry) -> tuple[Span, UndatedTimes | None]:
-    """Return the time range of a batch's values, and the times that came from an unsynchronised clock.
+def batch_times(entry: Entry) -> tuple[Span, UndatedTimes | None, int]:
+    """Return the time range of a batch's values, its unsynchronised times, and its monotonic time.
 
     This is much cheaper than `decode_batch`, and raises the same errors.
     """
     stored = _decode_times(memoryview(entry.body)[LAYOUT_ID_BYTES:])
-    return span_and_undated_times(
+    span, undated = span_and_undated_times(
         stored.source_time_ns, stored.time_quality, entry.time_ns, stored.monotonic_ns, entry.position[0]
     )
+    return span, undated, stored.monotonic_ns
 
 
 def stored_columns(body: bytes) -> Sequence[int]:

@@ -259,6 +259,7 @@ class Historian:
                 functions=tuple([function.name for function in query.functions]),
                 own_ns=query.own_ns,
                 continues=query.continues or not query.own_ns,
+                counted_until=query.counted_until,
             ).feed(tracks)
         _check_types(query, [track.point for track in tracks.values()])
         for track in tracks.values():

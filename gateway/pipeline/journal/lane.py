@@ -635,7 +635,7 @@ class Lane:
         body = codec.encode_control_record(record)
         self._newest = self.log.append(RecordType.CURSORS, self.log.end, 0, wall_ns, body)
         if (active := self.log.active) is not None:
-            self.segment_indexes.builder(active).record_activity(self._epoch, wall_ns)
+            self.segment_indexes.builder(active).record_activity(self._epoch, wall_ns, now_ns)
         self._is_save_due = self._is_changed = False
         self._saved_ns = now_ns
         self._saved_low = {saved_cursor.name: saved_cursor.low for saved_cursor in notes}

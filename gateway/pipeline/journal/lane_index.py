@@ -102,10 +102,12 @@ def index_entry(builder: SegmentIndexBuilder, entry: Entry) -> None:
     if entry.stream:
         epoch, seq = entry.position
         try:
-            span, undated = codec.batch_times(entry)
+            span, undated, monotonic_ns = codec.batch_times(entry)
         except (msgspec.DecodeError, ValueError):
             return  # the reader quarantines this record
-        builder.add_batch(entry.offset, (epoch, seq - 1), span, epoch, entry.time_ns, undated)
+        builder.add_batch(
+            entry.offset, (epoch, seq - 1), span, epoch, entry.time_ns, undated, monotonic_ns=monotonic_ns
+        )
     elif entry.type == RecordType.LAYOUT:
         builder.add_layout(entry.body[: codec.LAYOUT_ID_BYTES], entry.offset)
     elif entry.type == RecordType.STREAM:
@@ -114,7 +116,15 @@ def index_entry(builder: SegmentIndexBuilder, entry: Entry) -> None:
         except ValueError:
             return  # the reader quarantines the records of this stream
     elif entry.time_ns:
-        builder.record_activity(entry.position[0], entry.time_ns)
+        builder.record_activity(entry.position[0], entry.time_ns, _monotonic_ns(entry))
+
+
+def _monotonic_ns(entry: Entry) -> int:
+    """Return the monotonic time of a control record, or 0 if it is unknown."""
+    try:
+        return codec.decode_cursors(entry.body).monotonic_ns if entry.type == RecordType.CURSORS else 0
+    except msgspec.DecodeError:
+        return 0
 
 
 def _from_footer(segment: Segment) -> SegmentIndex | None:

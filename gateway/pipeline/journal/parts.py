@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from operator import attrgetter
 from typing import TypeAlias
 
 import msgspec
@@ -160,10 +161,15 @@ def merged_runs(every: Iterable[IndexedSegments]) -> dict[int, Run]:
         for _, segment_index in segments:
             # use the last time, not the highest: the clock may have been set back
             for run in segment_index.runs:
-                lane_runs[run.epoch] = Run(run.epoch, lane_runs.get(run.epoch, run).first_ns, run.last_ns)
+                first_ns = lane_runs.get(run.epoch, run).first_ns
+                lane_runs[run.epoch] = Run(run.epoch, first_ns, run.last_ns, run.last_monotonic_ns)
         for epoch, run in lane_runs.items():
             other = runs.get(epoch, run)
-            runs[epoch] = Run(epoch, min(run.first_ns, other.first_ns), max(run.last_ns, other.last_ns))
+            if run.last_monotonic_ns and other.last_monotonic_ns:
+                last = max(run, other, key=attrgetter("last_monotonic_ns", "last_ns"))
+            else:
+                last = max(run, other, key=attrgetter("last_ns"))
+            runs[epoch] = msgspec.structs.replace(last, first_ns=min(run.first_ns, other.first_ns))
     return dict(sorted(runs.items()))
 
 

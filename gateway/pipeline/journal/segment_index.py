@@ -63,6 +63,7 @@ class Run(msgspec.Struct, array_like=True, frozen=True, gc=False):
     epoch: int
     first_ns: int
     last_ns: int
+    last_monotonic_ns: int = 0  # the same moment as `last_ns`; 0 if unknown, as in older segments
 
 
 class Stage(enum.IntEnum):
@@ -233,6 +234,7 @@ class SegmentIndexBuilder:
         self._epoch = 0  # 0 if no run has started
         self._first_ns = 0
         self._last_ns = 0
+        self._last_monotonic_ns = 0
 
     def add_batch(
         self,
@@ -242,6 +244,8 @@ class SegmentIndexBuilder:
         epoch: int,
         wall_ns: int,
         undated: UndatedTimes | None = None,
+        *,
+        monotonic_ns: int = 0,
     ) -> None:
         """Index a data record at `offset` that follows position `after`, and record activity as
         `record_activity`
@@ -250,9 +254,9 @@ class SegmentIndexBuilder:
         Pass `undated` if `span` is `ANY_TIME`.
         """
         if epoch == self._epoch:
-            self._last_ns = wall_ns
+            self._last_ns, self._last_monotonic_ns = wall_ns, monotonic_ns
         else:
-            self.record_activity(epoch, wall_ns)
+            self.record_activity(epoch, wall_ns, monotonic_ns)
         chunk = self._open
         if undated is not None or (chunk is not None and chunk[4] is not None):
             self._add_undated(offset, after, span, undated)
@@ -270,7 +274,15 @@ class SegmentIndexBuilder:
         if not self._widen(offset, batches):
             for batch in batches:
                 span, undated = _times_of(batch)
-                self.add_batch(offset, after, span, batch.epoch, batch.received_ns, undated)
+                self.add_batch(
+                    offset,
+                    after,
+                    span,
+                    batch.epoch,
+                    batch.received_ns,
+                    undated,
+                    monotonic_ns=batch.monotonic_ns,
+                )
 
     def _widen(self, offset: int, batches: Sequence[Batch]) -> bool:
         """Fast path: extend the open chunk with polled batches.
@@ -306,7 +318,7 @@ class SegmentIndexBuilder:
                 *chunk[:4],
                 UndatedTimes(epoch, undated.fixed, (low_ns, high_ns), (began_ns, ran_ns)),
             )
-        self._last_ns = batches[-1].received_ns
+        self._last_ns, self._last_monotonic_ns = now_ns, running_ns
         return True
 
     def _add_undated(self, offset: int, after: Position, span: Span, undated: UndatedTimes | None) -> None:
@@ -337,17 +349,17 @@ class SegmentIndexBuilder:
         """Record the offset of a stream definition."""
         self._streams.append((tag, offset))
 
-    def record_activity(self, epoch: int, wall_ns: int) -> None:
-        """Record that the gateway was running at wall-clock time `wall_ns`."""
+    def record_activity(self, epoch: int, wall_ns: int, monotonic_ns: int) -> None:
+        """Record that the gateway was running at wall-clock time `wall_ns`. `monotonic_ns` may be 0."""
         if epoch != self._epoch:
             self._runs = self._all_runs()
             self._epoch, self._first_ns = epoch, wall_ns
-        self._last_ns = wall_ns
+        self._last_ns, self._last_monotonic_ns = wall_ns, monotonic_ns
 
     def _all_runs(self) -> tuple[Run, ...]:
         if not self._epoch:
             return self._runs
-        return (*self._runs, Run(self._epoch, self._first_ns, self._last_ns))
+        return (*self._runs, Run(self._epoch, self._first_ns, self._last_ns, self._last_monotonic_ns))
 
     def build(self) -> SegmentIndex:
         """Return a snapshot of the index that covers at least everything committed before the call."""

@@ -49,6 +49,8 @@ class _MergedQuery:
         devices = _devices(other)
         if (first.step_ns, first.span_ns) != (other.step_ns, other.span_ns):
             return False
+        if first.counted_until != other.counted_until:
+            return False
         if any(self.own_ns.get(device, own_ns) != own_ns for device in devices):
             return False
         self.missing.append(other)
@@ -70,6 +72,7 @@ class _MergedQuery:
             functions=tuple([FunctionCall(name) for name in self._functions()]),
             limit=LIMIT_MAX,
             own_ns=self.own_ns,
+            counted_until=self.missing[0].counted_until,
             # A span without saved state continues from the previous span.
             continues=any(missing.from_ns == missing.span_ns for missing in self.missing),
         )

@@ -10,6 +10,7 @@ import msgspec
 
 from gateway.core.batch import Batch, Cause
 from gateway.core.clock import NS_PER_S
+from gateway.core.history import Moment
 from gateway.core.ordered_set import OrderedSet
 from gateway.core.point import Layout
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN
@@ -27,6 +28,7 @@ from gateway.pipeline.windows.saved import (
     SavedTag,
     SpanResult,
     group_record,
+    moment_record,
     names_record,
     republish_batch,
 )
@@ -49,10 +51,12 @@ class TimeWindows:
         is_sure: bool = True,
         counts: Iterable[Count] = (),
         stopped_ns: int = 0,
+        epoch: int = 0,
     ) -> None:
         """`is_sure` is as for `due`. `counts` are the saved states of spans that a restart interrupted.
 
         `stopped_ns` is the wall-clock time of the previous run's last journal write, or 0 if unknown.
+        `epoch` is that of the journal, or 0 without one.
         """
         self.plan: Final = plan
         self._clock_offset_ns = wall_ns - monotonic_ns
@@ -74,7 +78,11 @@ class TimeWindows:
         self._due_ns = 0
         self._end_ns = 0  # earliest end of any current span
         self._finished_ns = 0  # for `pop_finished_ns`
-        self._restore(SavedSpans(counts), wall_ns, monotonic_ns, stopped_ns)
+        self._epoch: Final = epoch
+        saved = SavedSpans(counts)
+        # A journal that was deleted may have started again at a lower epoch.
+        self._saved_at = saved.moment if saved.moment is not None and saved.moment.epoch < epoch else None
+        self._restore(saved, wall_ns, monotonic_ns, stopped_ns)
         self._schedule_next(wall_ns, monotonic_ns)
 
     def _create_group(self, plan: WindowGroup, wall_ns: int, monotonic_ns: int) -> Group:
@@ -118,6 +126,7 @@ class TimeWindows:
         if pending:
             self._ready.extend(moved_results(pending, self.plan, before.plan))
             self._due_ns = monotonic_ns
+        self._saved_at = before._saved_at
         self._adopt_sources(before, monotonic_ns)
         previous_columns = {
             (point.name, tag.text): (group, column)
@@ -161,6 +170,10 @@ class TimeWindows:
 
         Each is captured when it is yielded.
         """
+        if self._epoch:
+            yield moment_record(
+                Moment(self._epoch, min(monotonic_ns(), self._end_ns - self._clock_offset_ns))
+            )
         named: dict[tuple[int, int], int] = {}
         for number, group in enumerate(self._groups):
             first_end_ns = self._end_ns - self._clock_offset_ns  # later values belong to the next span
@@ -281,7 +294,8 @@ class TimeWindows:
             for query in group.missing():
                 tags = [tag for tag in query.tags if self._is_recorded(tag)]
                 if tags:
-                    queries.append(msgspec.structs.replace(query, tags=tags))
+                    saved_at = None if query.from_ns == query.span_ns else self._saved_at
+                    queries.append(msgspec.structs.replace(query, tags=tags, counted_until=saved_at))
                     rows += len({(tag.source, tag.column) for tag in tags}) * query.steps
             group.pack()
         return queries
@@ -311,6 +325,10 @@ class TimeWindows:
         """Return the monotonic time at which `due` must be called next."""
         return self._due_ns
 
+    def is_clock_stepped(self, wall_ns: int, monotonic_ns: int) -> bool:
+        """Return whether the clock was set since the last call of `due`."""
+        return abs(wall_ns - monotonic_ns - self._clock_offset_ns) > CLOCK_STEP_NS
+
     def due(self, wall_ns: int, monotonic_ns: int, *, is_sure: bool = True) -> Iterator[Batch]:
         """Yield the results that are due.
 
@@ -320,7 +338,7 @@ class TimeWindows:
         """
         while self._ready:
             yield self._ready.popleft()
-        is_stepped = abs(wall_ns - monotonic_ns - self._clock_offset_ns) > CLOCK_STEP_NS
+        is_stepped = self.is_clock_stepped(wall_ns, monotonic_ns)
         for group in self._groups if is_stepped or is_sure != self._is_synchronised else ():
             if is_stepped or (is_long(group.plan.every) and group.start_ns > wall_ns):
                 for result_batch in group.clock_was_set(wall_ns, monotonic_ns, is_sure=is_sure):

@@ -7,6 +7,7 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from gateway.core.history import Moment
 from gateway.core.point import Layout
 from gateway.core.time_functions import State
 
@@ -40,6 +41,7 @@ class BackfillRequest(msgspec.Struct, frozen=True, eq=False):
     step_ns: int  # the last step may be shorter; 0 means a single step
     span_ns: int  # start of the span, which groups share even if they lack different ranges
     put: BackfillCallback
+    counted_until: Moment | None = None  # when the state that the range continues was saved
 
     @property
     def steps(self) -> int:

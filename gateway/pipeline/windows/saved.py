@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.history import Moment
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.time_functions import State
@@ -23,6 +24,7 @@ NEVER_NS: Final = 1 << 62
 OVER_TIME: Final = "tags over time"
 PACKED_RECORD: Final = "tags over time that rest"
 NAMES: Final = "names of tags over time"
+MOMENT: Final = "moment of tags over time"
 
 
 class SpanResult(msgspec.Struct, frozen=True, array_like=True):
@@ -110,6 +112,11 @@ def names_record(number: int, names: Names) -> Count:
     return Count(str(number), NAMES, _compress(msgspec.msgpack.encode(names)))
 
 
+def moment_record(moment: Moment) -> Count:
+    """Return the record of when the states were saved. Unlike their times, it survives a clock correction."""
+    return Count(str(moment.epoch), MOMENT, moment.monotonic_ns)
+
+
 def group_record(device: str, number: int, saved: SavedPackedGroup | Iterable[SavedTag]) -> Count:
     """Return the record for a group's state.
 
@@ -135,8 +142,11 @@ class SavedSpans:
     def __init__(self, counts: Iterable[Count]) -> None:
         self._of_device: Final[dict[str, list[Count]]] = {}
         self._names: Final[dict[int, Names]] = {}
+        self.moment: Moment | None = None
         for record in counts:
-            if record.of == NAMES:
+            if record.of == MOMENT:
+                self.moment = Moment(int(record.tag), int(record.value))
+            elif record.of == NAMES:
                 self._names[int(record.tag)] = msgspec.msgpack.decode(
                     _decompress(str(record.value)), type=Names
                 )

@@ -57,6 +57,7 @@ class HistoryModel:
         self.clock = ManualClock()
         self.samples: list[Sample] = []
         self.runs: list[tuple[int, int, int]] = []  # epoch, start time, last time known to be running
+        self.stopped_ns: dict[int, int] = {}  # monotonic end of each finished run, by epoch
         self.boots = 0
         self.start()
 
@@ -78,6 +79,7 @@ class HistoryModel:
         self.bench.journal.close()
         epoch, first, _ = self.runs[-1]
         self.runs[-1] = (epoch, first, self.clock.wall_ns())
+        self.stopped_ns[epoch] = self.clock.monotonic_ns()
         self.clock.now_wall_ns += off_ns
         self.boots += 1
         self.clock.now_ns = SECOND_NS
@@ -174,6 +176,11 @@ class HistoryModel:
             after = in_order[n + 1] if n + 1 < len(in_order) else None
             if after is None or after.key[0] != sample.key[0]:
                 end = lasts[sample.key[0]]
+                if sample.key[0] in self.stopped_ns:
+                    held_ns = self.stopped_ns[sample.key[0]] - sample.monotonic_ns
+                    true, own = sample.received_ns + held_ns, sample.time_ns + held_ns
+                    if end - true > STEP_NS and abs(true - own) < abs(end - own):
+                        end = true
             else:
                 end = after.time_ns
                 true = sample.time_ns + after.monotonic_ns - sample.monotonic_ns

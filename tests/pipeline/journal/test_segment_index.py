@@ -132,7 +132,7 @@ def test_batches_added_together_are_indexed_as_if_added_separately(
         span, uncertain = span_and_undated_times(
             batch.source_time_ns, batch.time_quality, batch.received_ns, batch.monotonic_ns, 3
         )
-        alone.add_batch(100, (3, 0), span, 3, batch.received_ns, uncertain)
+        alone.add_batch(100, (3, 0), span, 3, batch.received_ns, uncertain, monotonic_ns=batch.monotonic_ns)
     together.add_batches(100, (3, 0), built[:1])
     if built[1:]:
         together.add_batches(100, (3, 0), built[1:])

@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from gateway.core.batch import Batch, Cause, Kind
-from gateway.core.history import Calendar
+from gateway.core.history import Calendar, Moment
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.core.time_functions import FUNCTIONS, FunctionCall, Times
 from gateway.core.time_spans import Every
@@ -83,6 +83,36 @@ def test_time_that_the_clock_skipped_is_not_good_on_any_page(monkeypatch: pytest
     past.clock.now_wall_ns += 8 * S
     past.put(FAN, (2.0,))
     assert [span.good for span in spans(past, start_ns, 1, limit=2)] == [1] * 2 + [0] * 8
+
+
+@pytest.mark.parametrize("step_s", [30, 3_456_000])
+def test_the_last_value_of_a_run_does_not_hold_for_skipped_time(step_s: int) -> None:
+    past = HistoryModel()
+    start_ns = past.clock.wall_ns()
+    past.put(FAN, (1.0,))
+    past.wait(5 * S)
+    past.clock.now_wall_ns += step_s * S
+    past.wait(20 * S)
+    past.restart((400 - step_s) * S)
+    [span] = spans(past, start_ns, 1000)
+    assert span.good_ns == 25 * S
+
+
+def test_what_a_window_has_counted_is_omitted_whatever_its_time() -> None:
+    past = HistoryModel()
+    start_ns = past.clock.wall_ns()
+    past.put(FAN, (100.0,))
+    past.restart(S)
+    for value in (50.0, 1.0):
+        past.put(FAN, (value,))
+        past.wait(5 * S)
+    saved_at = Moment(past.now.epoch, past.clock.monotonic_ns())
+    past.wait(2 * S)
+    past.put(FAN, (3.0,))
+    past.wait(2 * S)
+    past.restart(S)
+    [span] = spans(past, start_ns, 100, functions=(FunctionCall("total"),), counted_until=saved_at)
+    assert (span.count, span.good_ns, span.mean, span.maximum) == (1, 4 * S, 2, 3)
 
 
 def test_buffered_events_that_arrive_late_fill_the_gap() -> None:

@@ -105,7 +105,7 @@ def _is_same_span(timeline: Timeline, from_s: float, to_s: float) -> bool:
         is_new = from_s - UPDATE_S > timeline.trace.midnight_s
         is_updated = is_working(timeline, ("meter",), from_s - UPDATE_S, from_s)
         return is_new and is_updated and not any(clock.offset_s for clock in timeline.clocks(0, to_s))
-    for clock, following in pairwise(timeline.trace.clock):
+    for index, (clock, following) in enumerate(pairwise(timeline.trace.clock)):
         if abs(clock.offset_s) < SAME_DAY_S or clock.at_s > to_s:
             continue
         run = timeline.run_at(following.at_s)
@@ -113,7 +113,10 @@ def _is_same_span(timeline: Timeline, from_s: float, to_s: float) -> bool:
             continue
         is_undone = abs(following.offset_s) < SAME_DAY_S and run.from_s <= clock.at_s
         is_unset = clock.offset_s < 0 and not clock.is_synchronised
-        if is_unset and (is_undone or _is_day_saved(timeline, clock.at_s)):
+        # A synchronisation does not show on which day an earlier boot without a clock ran.
+        follows_unset = index > 0 and timeline.trace.clock[index - 1].offset_s < -SAME_DAY_S
+        ends_undated = follows_unset and clock.at_s <= run.from_s and following.at_s <= to_s
+        if is_unset and ((is_undone and not ends_undated) or _is_day_saved(timeline, clock.at_s)):
             continue
         if not (is_undone and from_s <= clock.at_s and following.at_s + UPDATE_S < min(to_s, run.to_s)):
             return False
