@@ -143,7 +143,6 @@ class MemberLog:
             losses += self._log.scan(segment, reader.handle_entry)
             last = segment.last
         self._chain = reader.chain or 0
-        self._make_durable()
         if not losses:
             return None
         # Records after a loss chain to missing ones. Read them anyway, because they show which promises were
@@ -153,22 +152,6 @@ class MemberLog:
             self._log.scan(segment, reader.handle_entry)
         reasons += [str(damage) for damage in losses if damage.length]
         return Loss(min(damage.after[1] for damage in losses), tuple(dict.fromkeys(reasons)))
-
-    def _make_durable(self) -> None:
-        """Sync the last segment, because a killed process may have left unsynced writes that look durable."""
-        segments = self._log.segments()
-        if not segments:
-            return
-        path = segments[-1].path
-        try:
-            file = self._filesystem.open(path)
-            try:
-                file.fdatasync()
-            finally:
-                file.close()
-            self._filesystem.sync_directory(path.parent)
-        except OSError as error:
-            raise StorageError(f"cannot sync {path}: {error}: check the disk") from error
 
     def reset(self, records: Iterable[tuple[GroupId, Sequence[Record]]]) -> None:
         """Replace the whole log with the given records, durably. Blocking; call it before `start`."""

@@ -81,9 +81,8 @@ def recover(filesystem: FileSystem, directory: Path, visit: Visit) -> Recovered:
 
     Sealed segments are loaded from their footers, and the others are scanned. Raises `OSError`, or
     `StorageError` if the format is newer than this program supports.
-
-    What is recovered is synced, because a killed process leaves changes that a power cut can still undo.
     """
+    _make_durable(filesystem, directory)
     listed = _finish_rewriting(filesystem, directory)
     names = sorted((parsed, name) for name in listed if (parsed := parse_name(name)))
     index_max = max((cover.upto for name in listed if (cover := parse_cover(name))), default=0)
@@ -93,6 +92,17 @@ def recover(filesystem: FileSystem, directory: Path, visit: Visit) -> Recovered:
         if segment is not None:
             recovered.segments.append(segment)
     return recovered
+
+
+def _make_durable(filesystem: FileSystem, directory: Path) -> None:
+    """Sync the last segment and all names: a killed process leaves changes that a power cut can undo."""
+    if names := [(parsed, name) for name in filesystem.listdir(directory) if (parsed := parse_name(name))]:
+        file = filesystem.open(directory / max(names)[1])
+        try:
+            file.fdatasync()
+        finally:
+            file.close()
+        filesystem.sync_directory(directory)
 
 
 def superseded_segments(names: Iterable[str]) -> list[str]:
@@ -111,8 +121,6 @@ def superseded_segments(names: Iterable[str]) -> list[str]:
 def _finish_rewriting(filesystem: FileSystem, directory: Path) -> list[str]:
     """Delete partial and superseded files left by an interrupted rewrite, and return the remaining names."""
     names = filesystem.listdir(directory)
-    if names:
-        filesystem.sync_directory(directory)
     stale = superseded_segments(names) + [name for name in names if name.endswith(UNFINISHED)]
     for name in stale:
         filesystem.unlink(directory / name)
@@ -126,8 +134,6 @@ def _open(
 ) -> Segment | None:
     file = filesystem.open(path) if is_tail else filesystem.open_read(path)
     try:
-        if is_tail:
-            file.fdatasync()
         segment = read_footer(file, path, file.size())
         return segment or _read(filesystem, file, path, visit, recovered, is_tail=is_tail)
     finally:

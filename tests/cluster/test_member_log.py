@@ -282,7 +282,7 @@ def test_records_of_a_killed_process_are_synced_on_open() -> None:
     _, recovered, _ = open_log(disk)
     assert records(recovered) == written
     disk.sync_error = errno.EIO
-    with pytest.raises(StorageError, match="cannot sync"):
+    with pytest.raises(StorageError, match="cannot open"):
         open_log(disk)
 
 

@@ -21,7 +21,6 @@ from gateway.cluster.consensus.raft.messages import Append, Vote, Voted
 from gateway.cluster.consensus.raft.raft import Raft
 from gateway.cluster.consensus.replicated_log import ReplicatedLog
 from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot
-from gateway.cluster.log import MemberLog
 from gateway.cluster.member import Member
 from gateway.cluster.store import Session, Store
 from tests.disk.faulty import FaultyFileSystem
@@ -185,7 +184,7 @@ def does_not_sync_directories(patch: Patch) -> None:
 
 def trusts_unsynced_data_after_kill(patch: Patch) -> None:
     """Data that is readable after a kill may still be lost in a power cut."""
-    patch.setattr(MemberLog, "_make_durable", lambda self: None)
+    patch.setattr("gateway.disk.recovery._make_durable", lambda _filesystem, _directory: None)
 
 
 def expires_leases_by_local_clock(patch: Patch) -> None:
