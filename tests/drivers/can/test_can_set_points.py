@@ -91,7 +91,7 @@ def test_another_sender_overrides_a_value_with_an_unchanged_frame(tmp_path):
 
 
 def test_no_neighbour_is_guessed_after_an_unknown_outcome(tmp_path, monkeypatch):
-    async def unconfirmed(_frame, *, deadline_ns):
+    async def unconfirmed(_frame, **_options):
         raise UnconfirmedFrameError
 
     rig = Rig(tmp_path, PUMP, DATABASE + START_AT_ZERO)

@@ -10,8 +10,8 @@ import pytest
 from drivers.modbus.assemble import make_driver
 from drivers.modbus.wire.pdu import Table
 from drivers.modbus.write_targets import WriteTargets
+from gateway.aio.clock import SystemClock
 from gateway.config.load import check, load
-from tests.aio.memory import LoopClock
 from tests.config.kinds import kinds
 from tests.drivers.modbus.rig import RecordingSink, compile_link_parts
 
@@ -65,7 +65,7 @@ def test_scan_cost_is_summed_over_the_devices_of_a_class() -> None:
 
 
 def test_a_driver_has_one_device_for_all_its_scan_classes_and_opens_nothing() -> None:
-    driver = make_driver(compile_link_parts(SITE), sink=RecordingSink(), clock=LoopClock())
+    driver = make_driver(compile_link_parts(SITE), sink=RecordingSink(), clock=SystemClock())
     assert {name: (device.unit, len(device.scans)) for name, device in driver.units.items()} == {
         "d1": (1, 2),
         "d2": (2, 2),

@@ -19,7 +19,7 @@ from drivers.modbus.scan_parts import tag_model
 from drivers.modbus.table_decode import build_table
 from drivers.modbus.wire.pdu import Table
 from drivers.modbus.write_targets import WriteTargets
-from tests.aio.memory import LoopClock
+from gateway.aio.clock import SystemClock
 from tests.drivers.modbus.rig import RecordingSink, compile_link_parts
 
 HOLDING = Table.HOLDING_REGISTERS
@@ -61,7 +61,7 @@ def generated(monkeypatch: pytest.MonkeyPatch) -> list[object]:
 
 def test_startup_generates_no_code_and_equal_blocks_share_a_decoder(generated: list[object]) -> None:
     parts = compile_link_parts(SITE)
-    make_driver(parts, sink=RecordingSink(), clock=LoopClock())
+    make_driver(parts, sink=RecordingSink(), clock=SystemClock())
     (decoder,) = {part.get_decoder(part.plan.blocks[0]) for part in parts.scans}
     assert decoder.decode(struct.pack(">hf", 10, 1.5)) == ((2.5, 1.5), 0)
     assert generated == []

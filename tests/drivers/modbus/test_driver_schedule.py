@@ -10,7 +10,7 @@ from itertools import pairwise
 import pytest
 
 from drivers.modbus.assemble import make_driver
-from tests.aio.memory import LoopClock
+from gateway.aio.clock import SystemClock
 from tests.drivers.modbus.rig import Plc, RecordingSink, Rig, S, compile_link_parts, driven
 
 ONE = """
@@ -230,7 +230,7 @@ def test_closely_spaced_devices_start_in_groups_on_pipelined_links(
     text += f"scan: {{normal: {{every: {every}, spread: true}}}}\ndevices:\n"
     for n in range(20):
         text += f"  d{n}: {{link: plc, unit: {n}, tags: {{a: {{at: 'hr:0', type: uint16}}}}}}\n"
-    driver = make_driver(compile_link_parts(text), sink=RecordingSink(), clock=LoopClock())
+    driver = make_driver(compile_link_parts(text), sink=RecordingSink(), clock=SystemClock())
     offsets_ns = [offset_ns for _scan, _every_ns, offset_ns in driver.scanning._times]
     assert len(set(offsets_ns)) == groups
     assert max(offsets_ns) >= 0.75 * driver.scanning._times[0][1]  # over the whole period
@@ -243,7 +243,7 @@ def test_groups_of_several_links_start_in_two_phases(in_flight: int, firsts_ms: 
         text += "scan: {normal: {every: 1s, spread: true}}\ndevices:\n"
         for n in range(20):
             text += f"  d{n}: {{link: {link}, unit: {n}, tags: {{a: {{at: 'hr:0', type: uint16}}}}}}\n"
-        driver = make_driver(compile_link_parts(text, link), sink=RecordingSink(), clock=LoopClock())
+        driver = make_driver(compile_link_parts(text, link), sink=RecordingSink(), clock=SystemClock())
         return min(offset_ns for _scan, _every_ns, offset_ns in driver.scanning._times) / 1e6
 
     assert [first_ms(f"plc{number}") for number in (1, 2, 3, 4)] == firsts_ms
