@@ -138,6 +138,17 @@ def a_failure_stops_the_rest(timeline: Timeline) -> Iterator[Violation]:
             yield Violation("command continues after a failure", str(response))
 
 
+def _missed_its_server(timeline: Timeline, order: Order) -> bool:
+    """Return whether a command was on its way when a reload restarted its server, and was not written."""
+    sent_s = order.sent_s[0]
+    restarts = [fault.to_s for fault in timeline.faults("actuator", sent_s, sent_s) if fault.mode == "retune"]
+    return (
+        order.command.sender not in {"cloud", "scada"}
+        and any(end_s - sent_s < 0.01 for end_s in restarts)
+        and not _has_arrived(timeline, order, sent_s + 0.01)
+    )
+
+
 def commands_succeed_or_fail_visibly(timeline: Timeline) -> Iterator[Violation]:
     """A command gets a response, fails only for a cause, and the status shows its failure."""
     trace, commands = timeline.trace, defaultdict(list)
@@ -147,6 +158,8 @@ def commands_succeed_or_fail_visibly(timeline: Timeline) -> Iterator[Violation]:
         command, from_s, responses = orders[0].command, orders[0].sent_s[0], orders[0].responses
         due_s = responses[0][0] if responses else from_s + RESPONSE_S
         if not is_working(timeline, (command.sender,), from_s, due_s):
+            continue
+        if not responses and _missed_its_server(timeline, orders[0]):
             continue
         if not responses and command.sender not in {"scada", "dnp3"}:  # a DNP3 master gives up early
             yield Violation(f"no response over {command.sender}", str(orders[0]))
