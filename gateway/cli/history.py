@@ -236,6 +236,7 @@ def query_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -
     Raises `GatewayError`.
     """
     from gateway.disk.filesystem import RealFileSystem
+    from gateway.pipeline.journal.boots import Boots
     from gateway.pipeline.journal.historian import Historian, RunningEpoch
     from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
     from gateway.pipeline.journal.lane_index import LaneIndex
@@ -247,13 +248,15 @@ def query_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -
     filesystem = RealFileSystem()
     views = inspect_journal(journal_directory(state), filesystem)
     damage: list[Damage] = []
+    boots = Boots()
+    boots.merge(boot for view in views for boot in view.boots)
 
     def refresh() -> None:
         for view in views:
             view.refresh(filesystem)
 
     historian = Historian(
-        [HistoryLane(view.name, view, LaneIndex()) for view in views],
+        [HistoryLane(view.name, view, LaneIndex(), boots) for view in views],
         filesystem=filesystem,
         report=lambda _, found: damage.append(found),
         refresh=refresh,

@@ -21,6 +21,7 @@ from gateway.disk.number import NumberFile
 from gateway.disk.record import Damage, Position
 from gateway.disk.recovery import scan, superseded_segments
 from gateway.disk.segment import HEADER_BYTES, Segment, parse_name, read_footer, read_header
+from gateway.pipeline.journal.boots import Boot
 from gateway.pipeline.journal.codec import CursorsRecord, Layouts
 from gateway.pipeline.journal.columnar.records import columnar_records
 from gateway.pipeline.journal.history import RecoveredState, is_columnar
@@ -43,6 +44,7 @@ class LaneView(msgspec.Struct):
     torn: Damage | None  # the incomplete tail of the last segment
     damage: list[Damage]  # corruption found in scanned segments and by `records`
     missing: list[MissingRange] = []  # records that have disappeared; the next startup reports them
+    boots: tuple[Boot, ...] = ()
 
     @property
     def name(self) -> str:
@@ -224,11 +226,12 @@ def _list_lane(priority: Priority, directory: Path, filesystem: FileSystem, epoc
         segment.sealed = True
         view.files.append(segment)
     view.missing = inventory.missing(view.files, history.stream_counts)
-    view.cursors = history.cursors or _saved_cursors(view.files, filesystem)
+    saved = history if history.cursors else _saved_state(view.files, filesystem)
+    view.cursors, view.boots = saved.cursors, history.boots or saved.boots
     return view
 
 
-def _saved_cursors(segments: list[Segment], filesystem: FileSystem) -> CursorsRecord | None:
+def _saved_state(segments: list[Segment], filesystem: FileSystem) -> RecoveredState:
     for segment in reversed(segments):
         history = RecoveredState()
         try:
@@ -240,5 +243,5 @@ def _saved_cursors(segments: list[Segment], filesystem: FileSystem) -> CursorsRe
         finally:
             file.close()
         if history.cursors is not None:
-            return history.cursors
-    return None
+            return history
+    return RecoveredState()
