@@ -96,6 +96,12 @@ def encode_all(kind: int, records: Sequence[Record], salt: int) -> list[bytes]:
     return encoded
 
 
+def identify(record: bytes) -> tuple[int, Position]:
+    """Return the stream and the position of a record that `encode` returned."""
+    *_, epoch, stream, seq, _ = _HEAD.unpack_from(record)
+    return stream, (epoch, seq)
+
+
 def entry_at(data: bytes, start: int, salt: int, base: int) -> Entry | None:
     """Decode the record at `start`, or return None if it is incomplete or invalid.
 

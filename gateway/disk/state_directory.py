@@ -36,6 +36,7 @@ PUBLISH_RULES: Final = "publish-rules"  # settings with which the backlog of a r
 BACKLOG_AT_STOP: Final = "backlog-at-stop"  # backlog of each journal directory at shutdown
 DOCUMENT_ROUTING: Final = "document-routing"  # lets documents be rerouted after a rollback
 LOSSES: Final = "losses"  # data losses that no operator has acknowledged
+UNSAVED_LOSSES: Final = "losses-unsaved"  # prefix of the marks of losses that `LOSSES` lacks
 UNSAVED_ALARMS: Final = "alarms-unsaved"  # marks of alarm changes that may be published but not saved
 PULSES: Final = "pulses"  # ends of pulses that devices have not confirmed
 CONFIGURATION: Final = "configuration"  # drafts and previous configurations

@@ -306,6 +306,11 @@ class Writer:
                 f"{self._directory}: no space left for the last {waiting} bytes: free some disk space"
             )
 
+    def unwritten(self) -> list[bytes]:
+        """Return the records that are not on disk. Call it after `close`."""
+        groups = filter(None, (self._current, self._waiting))
+        return [item for group in groups for item in group.items[group.done :] if isinstance(item, bytes)]
+
     # Methods for the writer thread.
 
     def step(self) -> bool:

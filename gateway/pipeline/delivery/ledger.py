@@ -29,6 +29,7 @@ _REASONS: Final = {
     LossCause.UNREADABLE: DropReason.DAMAGED,
     LossCause.DISCARDED: DropReason.DISCARDED,
     LossCause.DISK_FULL: DropReason.DISK_FULL,
+    LossCause.UNWRITTEN: DropReason.UNSTORED,
 }
 
 
@@ -143,7 +144,7 @@ class Ledger:
         if loss.cause is LossCause.EXPIRED and key in self._expiring:
             reason = DropReason.EXPIRED
         outbox = self._queues[key].outbox if key in self._queues else None
-        if outbox is None:
+        if outbox is None or loss.cause is LossCause.UNWRITTEN:
             self.counts(loss.cursor).drop(reason, loss.records)
         elif loss.cause is LossCause.THINNED:
             outbox.on_thinned(loss.records)

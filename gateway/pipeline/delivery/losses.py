@@ -24,6 +24,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import LOSSES
+from gateway.pipeline.delivery.loss_marks import LossMarks
 from gateway.pipeline.flow.outbox import Background
 
 _log = logging.getLogger("gateway.losses")
@@ -74,6 +75,8 @@ class LossRegister(Part):
             _log.error("cannot read the unacknowledged data losses", extra={"reason": str(error)})
             self._read_error = f"earlier losses are unknown: {error}"
         self._losses: Final = {_key_of(loss): loss for loss in self._saved or ()}
+        self._marks: Final = LossMarks(filesystem, state)
+        self._losses.update((_key_of(loss), loss) for loss in self._marks.read(rfc3339(clock.wall_ns())))
 
     def add(self, kind: ReceiverKind, name: str, reason: DropReason, records: int) -> None:
         """Log dropped records, and register them as a loss unless the user configured such drops."""
@@ -209,7 +212,7 @@ class LossRegister(Part):
 
     def _is_changed(self) -> bool:
         """Return whether the file is outdated. A damaged one stays while it is the only sign of a loss."""
-        if self._unaudited:
+        if self._unaudited or self._marks.exist:
             return True
         return self.current() != self._saved and (bool(self._losses) or not self._read_error)
 
@@ -228,7 +231,12 @@ class LossRegister(Part):
         self._writing.submit(write, done=self._on_saved, failed=self._on_save_failed)
 
     def _write(self, losses: tuple[DataLoss, ...]) -> tuple[DataLoss, ...]:
-        self._file.write(msgspec.json.encode(DataLosses(losses)))
+        try:
+            self._file.write(msgspec.json.encode(DataLosses(losses)))
+        except StorageError:
+            self._marks.add(loss for loss in losses if loss not in (self._saved or ()))
+            raise
+        self._marks.clear()
         return losses
 
     def _on_audited(self, _: None) -> None:

@@ -13,11 +13,11 @@ import msgspec
 from gateway.aio.environment import current_environment
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
-from gateway.core.errors import ConfigError, InvariantError
+from gateway.core.errors import ConfigError, InvariantError, StorageFull
 from gateway.core.point import Priority
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.log import Log
-from gateway.disk.record import OVERHEAD_BYTES, Damage, Entry, Position, Record
+from gateway.disk.record import OVERHEAD_BYTES, Damage, Entry, Position, Record, identify
 from gateway.disk.segment import Segment
 from gateway.disk.writer import Group, Notify, PackingGain, State
 from gateway.pipeline.journal import bounds, codec
@@ -461,8 +461,21 @@ class Lane:
             return
         if self.log.writer.failure is None:
             self._save()
-        self.log.close()
+        try:
+            self.log.close()
+        except StorageFull:
+            self._report_unwritten()
+            raise
         self.inventory.close(self.log.segments(), self._counts, self._cursor_backlogs())
+
+    def _report_unwritten(self) -> None:
+        records = [(tag, position) for tag, position in map(identify, self.log.writer.unwritten()) if tag]
+        if self.keeps_history:
+            self.report_loss(None, LossCause.UNWRITTEN, len(records), self.log.end)
+        for name, cursor in self.cursors.items():
+            tags = set(map(codec.stream_tag, cursor.streams))
+            count = sum(tag in tags and not cursor.is_acknowledged(position) for tag, position in records)
+            self.report_loss(name, LossCause.UNWRITTEN, count, self.log.end)
 
     # Internals
 

@@ -20,6 +20,7 @@ class LossCause(enum.Enum):
     UNREADABLE = "unreadable"  # the cursor passed them without an acknowledgement of their own
     DISCARDED = "discarded"  # the cursor was removed
     DISK_FULL = "disk_full"  # history was deleted early
+    UNWRITTEN = "unwritten"  # the disk was full when the journal closed
 
 
 class Loss(msgspec.Struct, frozen=True, kw_only=True):

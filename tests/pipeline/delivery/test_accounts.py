@@ -208,6 +208,24 @@ def test_an_acknowledgement_on_a_full_disk_lasts_once_it_is_audited(play, tmp_pa
     play(story)
 
 
+def test_a_loss_that_was_never_saved_raises_the_alarm_until_it_is_acknowledged(play):
+    async def story(site):
+        await site.begin(SITE)
+        await site.change(MOVED)
+        await asyncio.sleep(2)
+        site.disk.fill()
+        await site.connect()
+        await site.restart()
+        site.disk.free()
+        await site.restart()
+        assert await site.has_alarm()
+        assert (await site.request("POST", "/v1/losses/acknowledge")).status == 200
+        await site.restart()
+        assert not await site.has_alarm()
+
+    play(story)
+
+
 def test_the_alarm_can_be_disabled(play):
     async def story(site):
         await site.lose_backlog("alarms: {own: false}\n")

@@ -86,6 +86,8 @@ def _dropped(timeline: Timeline, name: str) -> int:
         counted[run] += records
     logged: Counter[float] = Counter()
     for log in timeline.trace.logs:
+        if "the disk could not be written" in log.message:
+            continue  # these were never committed, so they excuse no missing value
         if match := re.match(rf"records dropped .*receiver={name}\b.* records=(\d+)", log.message):
             logged[timeline.run_at(log.at_s - 1e-9).from_s] += int(match[1])
     return (counted | logged).total()
