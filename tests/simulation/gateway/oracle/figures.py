@@ -108,6 +108,11 @@ def _is_same_span(timeline: Timeline, from_s: float, to_s: float) -> bool:
     for index, (clock, following) in enumerate(pairwise(timeline.trace.clock)):
         if abs(clock.offset_s) < SAME_DAY_S or clock.at_s > to_s:
             continue
+        if clock.offset_s > 0 and not following.is_synchronised:
+            # The figure has values of that later day until a synchronised clock ends its span.
+            later = timeline.trace.clock[index + 1 :]
+            if from_s - UPDATE_S <= next((c.at_s for c in later if c.is_synchronised), math.inf) <= to_s:
+                return False
         run = timeline.run_at(following.at_s)
         if run.exited_s > following.at_s and following.at_s + UPDATE_S < from_s:
             continue
