@@ -26,7 +26,8 @@ from gateway.pipeline.delivery.rejected_changes import Changes, Contents, Reject
 from gateway.pipeline.delivery.rejected_counts import RejectedCounts
 from gateway.pipeline.delivery.rejected_queue import RetryQueue
 from gateway.pipeline.delivery.rejected_topics import RejectedTopic
-from gateway.pipeline.flow.outbox import Entry, Outbox
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.outbox_entry import EntrySource
 from gateway.pipeline.flow.rejected import RejectedMessage, Rejection
 
 if TYPE_CHECKING:
@@ -95,7 +96,7 @@ class RejectedMessages:
         self._run_in_thread: Final = run_in_thread
         self._republish: Final = republish
         self._wake: Callable[[], None] = lambda: None
-        self._buffers: Mapping[Outbox, RejectedBuffer] = {}
+        self._buffers: Mapping[EntrySource, RejectedBuffer] = {}
         self._file: RejectedFile | None = None
         self._lock: Final = asyncio.Lock()  # guards the file
         self._ids: Final = count(current_environment().salt() << 30)  # unique without reading the file
@@ -112,7 +113,7 @@ class RejectedMessages:
 
     # Methods for the gateway
 
-    def attach(self, wake: Callable[[], None], buffers: Mapping[Outbox, RejectedBuffer]) -> None:
+    def attach(self, wake: Callable[[], None], buffers: Mapping[EntrySource, RejectedBuffer]) -> None:
         """Set the uplink to wake and the buffers of its rules."""
         self._wake, self._buffers = wake, buffers
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import msgspec
 
@@ -10,8 +10,29 @@ from gateway.core.accounting import DropReason, RecordCounts
 from gateway.core.batch import Batch
 from gateway.disk.record import Position
 
-if TYPE_CHECKING:
-    from gateway.pipeline.flow.outbox import Outbox
+
+class EntrySource(Protocol):
+    """The queue that an entry was taken from, usually an `Outbox`."""
+
+    sent_bytes: int
+    is_compressing: bool
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether records remain to be read from the journal."""
+        ...
+
+    def hold(self, entry: Entry) -> None:
+        """Keep an entry that is no longer in flight, but has no outcome yet."""
+        ...
+
+    def acknowledge(self, entry: Entry) -> None:
+        """Remove an entry that has an outcome."""
+        ...
+
+    def requeue(self, entry: Entry) -> None:
+        """Take back an entry, to be sent again."""
+        ...
 
 
 class Entry(msgspec.Struct, eq=False):
@@ -21,7 +42,7 @@ class Entry(msgspec.Struct, eq=False):
     differently, the worst outcome counts.
     """
 
-    outbox: Outbox
+    outbox: EntrySource
     after: Position
     position: Position
     batch: Batch

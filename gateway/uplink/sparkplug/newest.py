@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from gateway.pipeline.flow.outbox import Entry, Outbox, Position
+from gateway.pipeline.flow.outbox import Entry, Position
+from gateway.pipeline.flow.outbox_entry import EntrySource
 
 _NEVER: Position = (0, 0)
 
@@ -15,7 +16,7 @@ class NewestPublished:
 
     def __init__(self) -> None:
         self._births: dict[str, Position] = {}  # by device
-        self._overtaking: dict[Outbox, Position] = {}
+        self._overtaking: dict[EntrySource, Position] = {}
         self.needs_rebirth = (
             False  # a current value may have been flagged historical; a rebirth corrects that
         )
