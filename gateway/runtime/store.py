@@ -193,6 +193,8 @@ class Store(Part):
 
     def commit_soon(self) -> None:
         """Commit pending records immediately, because a caller is waiting for them."""
+        if self.spool is not None:
+            self.spool.spill_if_lagging()
         self.journal.flush()
 
     def flush(self) -> None:

@@ -20,6 +20,8 @@ Position: TypeAlias = tuple[int, int]
 SPILL_AFTER_NS: Final = (
     1_000_000_000  # a record that waits longer than this for its acknowledgement goes to disk
 )
+_SLOW_NS: Final = 250_000_000  # an uplink that keeps a device waiting this long lags
+_LAG_NS: Final = 60_000_000_000  # how long it then counts as lagging
 _RECORD_BYTES: Final = 600  # approximate memory per record
 _VALUE_BYTES: Final = 40  # approximate memory per value in a record
 
@@ -103,6 +105,7 @@ class Spool:
         self._held: deque[_SpooledRecord] = deque()
         self._by_position: dict[Position, _SpooledRecord] = {}
         self._receipt: Receipt | None = None  # receipt of the last record written
+        self._lags_until_ns = 0
 
     def __len__(self) -> int:
         return len(self._by_position)
@@ -130,6 +133,8 @@ class Spool:
             return
         self.bytes -= record.size
         self.writes_avoided += 1
+        if record.callbacks and (now_ns := self._monotonic_ns()) - record.since_ns > _SLOW_NS:
+            self._lags_until_ns = now_ns + _LAG_NS
         record.acknowledge()
         while self._held and self._held[0].is_acknowledged:
             self._held.popleft()
@@ -151,6 +156,12 @@ class Spool:
         late_ns = self._monotonic_ns() - SPILL_AFTER_NS
         while self._held and self._held[0].since_ns <= late_ns:
             self._write_first()
+            self._lags_until_ns = late_ns + _LAG_NS
+
+    def spill_if_lagging(self) -> None:
+        """Write all records while an uplink lags, so that it does not slow a device that waits for them."""
+        if self._held and self._monotonic_ns() < self._lags_until_ns:
+            self.spill()
 
     def flush(self, callback: Callable[[], None]) -> None:
         """Write out all buffered records, and call `callback` once they are on disk or acknowledged."""
