@@ -32,10 +32,14 @@ def link_component(name: str, report: LinkReport, *, task: str, clock_warning: s
         failing = [_describe(device) for device in report.devices if device.state in {"degraded", "demoted"}]
     wire = report.wire
     completed = wire.requests - wire.in_flight - wire.timeouts if report.is_up else 0
+    state = _STATES[report.state]
+    is_retrying = state is ComponentState.STARTING and report.points_read > 0
+    if is_retrying and {device.state for device in report.devices} == {"demoted"}:
+        state = ComponentState.DOWN  # a connection attempt that hangs must not hide the failure
     return Component(
         kind=ComponentKind.LINK,
         name=name,
-        state=_STATES[report.state],
+        state=state,
         reason=report.warning if report.is_up else report.reason,
         warnings=tuple(filter(None, [first_few(failing, DEVICES_NAMED_MAX), clock_warning])),
         pending=wire.in_flight,
