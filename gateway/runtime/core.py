@@ -112,6 +112,7 @@ class Core:
             busy_ns=current_environment().busy_ns,
             marks_time=compiled.site.journal.unsynchronised == "mark",
         )
+        self.hub.offline_reason = self._driver_offline_reason
         self.discarded_values: Final = DiscardedValues(self.hub, site_clock)
         self.links.store_pulses_in(StoredPulses(AtomicFile(filesystem, state / PULSES), run_in_thread))
         self.links.find_readings_with(self._find_reading)
@@ -166,6 +167,9 @@ class Core:
             *self._counters.read(),
             *self._spans.read(),
         )  # saved counts, held until the tags that resume from them exist
+
+    def _driver_offline_reason(self, device: str) -> str:
+        return "" if self.links.driver_of(device) is None else self.links.offline_reason(device)
 
     def _find_reading(self, device: str, tag: str) -> Reading | None:
         # looked up on each call, because each configuration has its own image

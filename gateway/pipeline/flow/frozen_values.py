@@ -6,7 +6,7 @@ can report nothing while the journal is blocked. Each value is marked once, so t
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from gateway.core import quality as q
@@ -71,6 +71,7 @@ class FrozenValues:
         self._originals: dict[Layout, dict[int, tuple[Quality, int]]] = {}  # quality and time of arrival
         self._checked: dict[Layout, int] = {}  # `Snapshot.change` when the layout was last examined
         self._announced: set[Layout] = set()  # those whose unread points were reported in this pause
+        self._held: set[Layout] = set()  # marked by `mark_held`, which tells no receiver
 
     def original_quality(self, layout: Layout, column: int) -> Quality | None:
         """Return the quality that a value had before it was marked, or None if it was not marked."""
@@ -115,6 +116,7 @@ class FrozenValues:
                 arrived_ns = item_at(view.monotonic_ns, column)
                 self._originals.setdefault(batch.layout, {})[column] = quality, arrived_ns
                 qualities[column] = as_stale(quality)
+                self._held.add(batch.layout)
         return QualityChange(snapshot, qualities).for_image() if qualities else []
 
     def unread(self, snapshots: Iterable[Snapshot], now_ns: int) -> Iterator[QualityChange]:
@@ -131,30 +133,53 @@ class FrozenValues:
                 if columns := [at for at in range(len(snapshot.layout)) if item_at(quality, at) == _UNREAD]:
                     yield QualityChange(snapshot, dict.fromkeys(columns, _UNREAD))
 
-    def restore(self, snapshots: Iterable[Snapshot], now_ns: int) -> Iterator[QualityChange]:
+    def restore(
+        self, snapshots: Iterable[Snapshot], now_ns: int, offline_reason: Callable[[str], str]
+    ) -> Iterator[QualityChange]:
         """Yield the values that their devices have not replaced. Call it periodically while reading.
 
         A value from the backlog that is dated before the mark is repeated too. Otherwise the mark would
-        remain the newest record in every store that sorts by time.
+        remain the newest record in every store that sorts by time. The values of a device that is
+        offline stay marked until it is back.
         """
         self._announced.clear()
-        if self._marked_at is None:
+        if self._marked_at is None and not self._originals:
             return
         if self._resumed_ns is None:
             self._resumed_ns = now_ns
         if now_ns - self._resumed_ns < CATCH_UP_NS:
+            yield from self._announce_held(snapshots, offline_reason)
             return
-        marked_wall_ns, marked_ns = self._marked_at
+        marked_wall_ns, marked_ns = self._marked_at or (0, now_ns + 1)
+        kept: dict[Layout, dict[int, tuple[Quality, int]]] = {}
         for snapshot in snapshots:
             view, originals = snapshot.view(), self._originals.get(snapshot.layout, {})
-            qualities = {}
+            qualities, is_offline = {}, bool(originals and offline_reason(snapshot.layout.device))
             for column in range(len(view.layout)):
                 quality, arrived_ns = item_at(view.quality, column), item_at(view.monotonic_ns, column)
                 source_ns, original = item_at(view.source_ns, column), originals.get(column)
                 if original is not None and (as_stale(original[0]), original[1]) == (quality, arrived_ns):
-                    qualities[column] = original[0]
+                    if is_offline:
+                        kept.setdefault(snapshot.layout, {})[column] = original
+                    else:
+                        qualities[column] = original[0]
                 elif arrived_ns >= marked_ns and source_ns is not None and source_ns < marked_wall_ns:
                     qualities[column] = quality
             if qualities:
                 yield QualityChange(snapshot, qualities)
-        self.is_active, self._marked_at, self._originals, self._checked = False, None, {}, {}
+        self.is_active, self._marked_at, self._originals, self._checked = False, None, kept, {}
+        self._resumed_ns = now_ns
+        self._held.clear()
+
+    def _announce_held(
+        self, snapshots: Iterable[Snapshot], offline_reason: Callable[[str], str]
+    ) -> Iterator[QualityChange]:
+        """Yield the marks of held values whose device is offline, so that no newer values follow them."""
+        for snapshot in snapshots if self._held else ():
+            layout = snapshot.layout
+            if layout in self._held and offline_reason(layout.device):
+                self._held.discard(layout)
+                qualities = snapshot.view().quality
+                current = {at: item_at(qualities, at) for at in self._originals[layout]}
+                if stale := {at: quality for at, quality in current.items() if quality & q.STALE}:
+                    yield QualityChange(snapshot, stale)

@@ -214,6 +214,7 @@ class Hub:
         self._timed: Final = self.source_times.timelines
         self.staleness = Staleness({})
         self._frozen: Final = FrozenValues()
+        self.offline_reason: Callable[[str], str] = lambda _device: ""
         self.supplied: Collection[Layout] = ()  # see `Compiled.supplied`; each batch is a fact of its own
         self.image = image
         self.counters: Final = Counters()
@@ -567,7 +568,8 @@ class Hub:
                 self._mark_time(batch)
                 self._report(batch)
             return
-        self._change_qualities(self._frozen.restore(self._unpolled(), now_ns), wall_ns, now_ns)
+        restored = self._frozen.restore(self._unpolled(), now_ns, self.offline_reason)
+        self._change_qualities(restored, wall_ns, now_ns)
         for batch in list(self.source_times.due()):
             self._mark_time(batch)
             self._dispatch(batch)

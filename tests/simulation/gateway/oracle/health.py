@@ -51,7 +51,10 @@ def _is_flowing(timeline: Timeline, part: str, from_s: float, to_s: float) -> bo
     if part == "disk":
         rooms = [note.data for note in trace.noted("room") if note.at_s < from_s][-1:]
         rooms += [note.data for note in trace.noted("room") if from_s <= note.at_s <= to_s]
-        if max(rooms, default=0) > RECORD_BYTES_PER_S:
+        gives_way = any(
+            s.at_s == to_s and s.history and s.history["gave_way_bytes_total"] for s in trace.samples
+        )
+        if max(rooms, default=0) > (0 if gives_way else RECORD_BYTES_PER_S):
             return False  # the disk is not full, because the gateway has deleted files
         if all(receiver.spills or receiver.min_s for receiver in trace.receivers.values()):
             return False
