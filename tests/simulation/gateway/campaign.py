@@ -19,6 +19,7 @@ from tests.simulation.gateway.story import Story
 from tests.simulation.gateway.trace import Trace
 
 SHRUNK_KINDS_MAX = 5
+STORIES_PER_PROCESS = 150  # killed gateways stay in memory, which slows the garbage collector
 
 
 def main(arguments: list[str]) -> int:
@@ -55,7 +56,8 @@ def main(arguments: list[str]) -> int:
     with ExitStack() as stack:
         apply = map
         if args.jobs > 1:
-            apply = stack.enter_context(multiprocessing.get_context("spawn").Pool(args.jobs)).imap
+            pool = multiprocessing.get_context("spawn").Pool(args.jobs, maxtasksperchild=STORIES_PER_PROCESS)
+            apply = stack.enter_context(pool).imap
         for story, violations, cpu_s in apply(partial(_try, prints_trace=args.trace), stories):
             done, failed, total_s = done + 1, failed + bool(violations), total_s + cpu_s
             for violation in violations:

@@ -94,7 +94,8 @@ def sound_values_are_good(timeline: Timeline) -> Iterator[Violation]:
             if value is None or arrival.quality == "good" or value.size:
                 continue
             from_s, to_s = value.made_s - RECOVERY_S, value.replaced_s + trace.receivers[name].min_s
-            if "stale" in arrival.quality and any(a["dropped"] for _, a in timeline.accounts(name)):
+            is_stale = arrival.quality in {"uncertain/stale", "uncertain"}
+            if is_stale and any(a["dropped"] for _, a in timeline.accounts(name)):
                 to_s = max(to_s, arrival.at_s)  # the first report may be among the counted drops
             # An event can be read after it was replaced, and again if a power cut lost the first reading.
             # The DNP3 device records a sending only when it is confirmed, which can follow the arrival.
