@@ -17,6 +17,7 @@ from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
 from gateway.pipeline.delivery.rejected import RejectedMessages
 from gateway.pipeline.delivery.rejected_changes import RejectedBuffer
 from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.outbox_entry import EntrySource
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.plan.subscriptions import is_keep_configured
 
@@ -90,7 +91,7 @@ class RejectedStores:
 
     def attach(self, uplink: str, wake: Callable[[], None]) -> None:
         """Connect a store to its uplink and to the buffers of the current rules."""
-        buffers = {
+        buffers: dict[EntrySource, RejectedBuffer] = {
             delivery.outbox: RejectedBuffer(
                 _buffer_name(delivery),
                 delivery.cursor.max_bytes,
