@@ -230,7 +230,7 @@ class Plant:
         await self._await_closed_sockets(loop)
 
     async def _await_closed_sockets(self, loop: Any) -> None:
-        """Fail if a connection stays open. Otherwise the garbage collector would blame a later test."""
+        """Close the peers' connections, and fail if another is open. A later test would get the warning."""
 
         def list_open() -> list[Any]:
             return [transport for transport in loop._transports.values() if transport._sock is not None]
@@ -239,7 +239,9 @@ class Plant:
         limit = Deadline(5)  # a busy kernel delivers the last segments late, even on loopback
         while list_open() and not limit.has_expired():  # noqa: ASYNC110 - transports have no event
             await asyncio.sleep(0)
-        leaked = [(item.get_protocol(), item.get_extra_info("sockname")) for item in list_open()]
+        peer_ports = {self._ports[key] for key in self._servers} | {p.port for p in self._proxies.values()}
+        ends = [(item.get_protocol(), item.get_extra_info("sockname")) for item in list_open()]
+        leaked = [end for end in ends if not (isinstance(end[1], tuple) and end[1][1] in peer_ports)]
         for transport in list_open():
             transport.abort()
         await asyncio.sleep(0)
