@@ -18,6 +18,7 @@ from gateway.pipeline.flow.batch_rows import columns_of, item_at
 from gateway.pipeline.flow.image import STALE_GRACE_NS
 
 CATCH_UP_NS: Final = 10_000_000_000  # time for drivers to pass on their backlog, or to report a lost device
+SILENT_NS: Final = 30_000_000_000  # the same for a device that has delivered nothing since the pause
 _UNREAD: Final = q.BAD | q.NOT_YET_READ
 _EXEMPT: Final = q.BAD | q.STALE | q.SUBSTITUTED
 
@@ -67,6 +68,7 @@ class FrozenValues:
         self.paused_ns: int | None = None  # start of the current pause; the hub clears it
         self.is_active = False  # from the first marks of a pause until the values are restored
         self._resumed_ns: int | None = None
+        self._restore_ns = 0  # when to try next, once reading has resumed
         self._marked_at: tuple[int, int] | None = None  # wall-clock and monotonic time of the latest marks
         self._originals: dict[Layout, dict[int, tuple[Quality, int]]] = {}  # quality and time of arrival
         self._checked: dict[Layout, int] = {}  # `Snapshot.change` when the layout was last examined
@@ -146,20 +148,23 @@ class FrozenValues:
         if self._marked_at is None and not self._originals:
             return
         if self._resumed_ns is None:
-            self._resumed_ns = now_ns
-        if now_ns - self._resumed_ns < CATCH_UP_NS:
-            yield from self._announce_held(snapshots, offline_reason)
+            self._resumed_ns, self._restore_ns = now_ns, now_ns + CATCH_UP_NS
+        if now_ns < self._restore_ns:
+            yield from self._announce_held(snapshots)
             return
         marked_wall_ns, marked_ns = self._marked_at or (0, now_ns + 1)
         kept: dict[Layout, dict[int, tuple[Quality, int]]] = {}
         for snapshot in snapshots:
             view, originals = snapshot.view(), self._originals.get(snapshot.layout, {})
-            qualities, is_offline = {}, bool(originals and offline_reason(snapshot.layout.device))
+            newest_ns = max((item_at(view.monotonic_ns, at) for at in range(len(view.layout))), default=0)
+            is_silent = newest_ns < self._resumed_ns and now_ns - self._resumed_ns < SILENT_NS
+            is_doubtful = originals and (is_silent or offline_reason(snapshot.layout.device))
+            qualities = {}
             for column in range(len(view.layout)):
                 quality, arrived_ns = item_at(view.quality, column), item_at(view.monotonic_ns, column)
                 source_ns, original = item_at(view.source_ns, column), originals.get(column)
                 if original is not None and (as_stale(original[0]), original[1]) == (quality, arrived_ns):
-                    if is_offline:
+                    if is_doubtful:
                         kept.setdefault(snapshot.layout, {})[column] = original
                     else:
                         qualities[column] = original[0]
@@ -168,16 +173,14 @@ class FrozenValues:
             if qualities:
                 yield QualityChange(snapshot, qualities)
         self.is_active, self._marked_at, self._originals, self._checked = False, None, kept, {}
-        self._resumed_ns = now_ns
+        self._restore_ns = now_ns + CATCH_UP_NS
         self._held.clear()
 
-    def _announce_held(
-        self, snapshots: Iterable[Snapshot], offline_reason: Callable[[str], str]
-    ) -> Iterator[QualityChange]:
-        """Yield the marks of held values whose device is offline, so that no newer values follow them."""
+    def _announce_held(self, snapshots: Iterable[Snapshot]) -> Iterator[QualityChange]:
+        """Yield the marks of held values that no newer value has replaced."""
         for snapshot in snapshots if self._held else ():
             layout = snapshot.layout
-            if layout in self._held and offline_reason(layout.device):
+            if layout in self._held:
                 self._held.discard(layout)
                 qualities = snapshot.view().quality
                 current = {at: item_at(qualities, at) for at in self._originals[layout]}

@@ -45,7 +45,7 @@ def test_an_unchanged_value_is_marked_once_in_each_pause_and_recovers() -> None:
         pause(site.rig, 600)
         site.wait(5)
         assert site.current() == site.latest_in_history() == (1, STALE)
-        site.wait(6)
+        site.wait(26)
         assert site.current() == site.latest_in_history() == (1, q.GOOD)
     assert [cause for *_, cause in site.stored_records()] == [Cause.EVENT, *[Cause.INTEGRITY] * 4]
 
@@ -119,7 +119,7 @@ def test_calculated_tags_follow_their_inputs_and_count_nothing_twice(tmp_path: P
     assert plant.current("hall/peak")[1] & q.STALE
     wait(plant, 5)
     assert list(map(plant.current, names)) == [(10, STALE), (5, STALE), (15, STALE)]
-    wait(plant, 20)
+    wait(plant, 30)
     assert list(map(plant.current, names)) == [(10, q.GOOD), (5, q.GOOD), (15, q.GOOD)]
     assert plant.current("hall/peak") == (5, q.UNCERTAIN | q.PARTIAL)
 
@@ -152,5 +152,5 @@ def test_a_value_that_waited_in_its_driver_is_recorded_as_good_but_is_not_curren
     pause(site.rig, 60)
     site.hub.put(held)
     assert (held.quality, site.current()) == (q.GOOD, (7, STALE))
-    site.wait(11)
+    site.wait(31)
     assert site.current() == site.latest_in_history() == (7, q.GOOD)
