@@ -99,7 +99,7 @@ class Core:
             queued_offline_reason=lambda device: self.links.offline_reason(device, is_queued=True),
         )
         gatekeeper.on_result = told
-        self.busy_devices: Final = gatekeeper.busy_devices
+        self._commanded_devices: Final = gatekeeper.busy_devices
         self._alarm: Final = DeadlineTimer(
             loop=asyncio.get_running_loop(), clock=clock, fire=self._on_deadline
         )
@@ -167,6 +167,10 @@ class Core:
             *self._counters.read(),
             *self._spans.read(),
         )  # saved counts, held until the tags that resume from them exist
+
+    def busy_devices(self) -> set[str]:
+        """Return the devices with a command whose sender still waits for the response."""
+        return self._commanded_devices() | self.written.awaited_devices()
 
     def _driver_offline_reason(self, device: str) -> str:
         return "" if self.links.driver_of(device) is None else self.links.offline_reason(device)

@@ -273,6 +273,7 @@ class Links(Part):
                     "reload closes a link with a command in progress",
                     extra={"link": name, "waited_s": FINISH_COMMANDS_S},
                 )
+        await asyncio.sleep(_FINISH_POLL_S)  # servers send their responses before they restart
         return True
 
     async def stop_changed(self, compiled: Compiled) -> list[Link]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Final, TypeAlias
 
@@ -61,6 +62,7 @@ class WriteTracker:
         self._site: Site | None = None
         self._sending: Final[set[_Key]] = set()  # the gatekeeper sends one command at a time to a tag
         self._writes: Final[dict[_Key, _Write]] = {}
+        self._awaited: Counter[str] = Counter()  # by device
         self._watched: Final[dict[Snapshot, dict[_Key, _Write]]] = {}
 
     def set_site(self, site: Site) -> None:
@@ -132,8 +134,16 @@ class WriteTracker:
         write = self._writes.get((device, tag))
         if write is None or command_id not in {"", write.command_id}:
             return not command_id
-        await write.ended.wait()
+        self._awaited[device] += 1
+        try:
+            await write.ended.wait()
+        finally:
+            self._awaited -= Counter([device])
         return write.is_shown
+
+    def awaited_devices(self) -> set[str]:
+        """Return the devices for whose next reading a caller of `wait_shown` waits."""
+        return set(self._awaited)
 
     # Tracking
 

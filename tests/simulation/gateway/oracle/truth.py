@@ -88,11 +88,14 @@ def _current_values(timeline: Timeline) -> Iterator[tuple[float, Arrival]]:
 def sound_values_are_good(timeline: Timeline) -> Iterator[Violation]:
     """A value that was read while the device, the disk and the clock were in order arrives as good."""
     trace = timeline.trace
+    good = {(a.receiver, a.number) for a in trace.arrivals if a.quality == "good" and not a.is_response}
     for name, arrivals in timeline.first_arrivals.items():
         for number, arrival in arrivals.items():
             value = trace.values.get(number)
             if value is None or arrival.quality == "good" or value.size:
                 continue
+            if "stale" in arrival.quality and (name, number) in good:
+                continue  # a later report has overtaken a rejected or stored one
             from_s, to_s = value.made_s - RECOVERY_S, value.replaced_s + trace.receivers[name].min_s
             is_stale = arrival.quality in {"uncertain/stale", "uncertain"}
             if is_stale and any(a["dropped"] for _, a in timeline.accounts(name)):
