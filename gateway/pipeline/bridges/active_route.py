@@ -62,6 +62,7 @@ class ActiveRoute:
         self.not_before_ns = 0
         self.seen: tuple[Value, Quality] | None = None  # the source's last report
         self.event_ns: int | None = None  # the source's own time of its last event
+        self.recent_events: list[tuple[int, Value]] = []  # their times and values, oldest first
         self.announced: tuple[int, Value] | None = None  # arrival and value whose event may follow
         self.is_held = False  # the source has no value to write
         self.is_stopped = False  # by a feedback loop or a reload

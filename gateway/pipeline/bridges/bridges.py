@@ -33,6 +33,7 @@ from gateway.pipeline.flow.service import FlowService, Subscription
 
 _log = logging.getLogger("gateway.bridge")
 
+_RECENT_EVENTS: Final = 256  # more than a source sends without an acknowledgement
 STOP_S: Final = 0.3  # grace period at shutdown for commands in flight
 WAITING: Final = Bound(
     noun="bridge_waiting",
@@ -280,6 +281,11 @@ class Bridges(FlowService[BridgePlan]):
             age_ns += self._clock.monotonic_ns() - batch.monotonic_ns
         # After a reconnect, a source resends all events that were not acknowledged.
         is_resent = time_ns is not None and time_ns < (active.event_ns or 0)
+        if time_ns is not None and not is_set_point:
+            if is_resent and (time_ns, value) in active.recent_events:
+                return  # even without a visible outage, as after a reload or a switchover
+            active.recent_events.append((time_ns, value))
+            del active.recent_events[:-_RECENT_EVENTS]
         is_held = self._backlog.hold(
             active, value, quality, age_ns=None if is_resent else age_ns, now_ns=self._clock.monotonic_ns()
         )

@@ -14,3 +14,8 @@ steps:
   - actuator pause 0.001
   - actuator retune
   - wait 20
+  - wait 3
+  - actuator lose_response
+  - commands resend 2
+  - wait 20
+  - wait 3
