@@ -61,6 +61,7 @@ class Arrival(NamedTuple):
     origin: str | None = None
     unit: str | None = None
     is_response: bool = False  # to a request for the current value
+    is_historical: bool = False  # flagged so that it does not replace the current value
 
 
 @dataclass

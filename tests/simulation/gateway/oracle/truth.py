@@ -78,7 +78,7 @@ def _current_values(timeline: Timeline) -> Iterator[tuple[float, Arrival]]:
         if arrival.is_response and not timeline.faults(arrival.receiver, arrival.at_s - 1, arrival.at_s):
             yield arrival.at_s, arrival
     for name in rules:
-        arrivals = [arrival for arrival in trace.arrivals if arrival.receiver == name]
+        arrivals = [a for a in trace.arrivals if a.receiver == name and not a.is_historical]
         for sample in trace.samples:
             if timeline.is_calm(name, sample.at_s - SLACK_S, sample.at_s):
                 latest = {arrival.tag: arrival for arrival in arrivals if arrival.at_s <= sample.at_s}

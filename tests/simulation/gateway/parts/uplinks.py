@@ -147,6 +147,7 @@ class Scada(BrokerUplink):
             origin=properties.get("TimeOrigin", "gateway"),
             unit=unit,
             is_response=is_birth,
+            is_historical=bool(metric.is_historical),
         )
 
 
