@@ -430,7 +430,8 @@ class Hub:
         if batch.time_quality:
             unsynchronised.copy_to_value_quality(batch)
         if self._marks_time and not self._clock.is_synchronised():
-            self._mark_time(batch)
+            self._unsynchronised_ns = self._clock.monotonic_ns()
+            unsynchronised.mark(batch)
         block = self._expressions.get(batch.layout)
         if block is not None:
             block.apply(batch)
