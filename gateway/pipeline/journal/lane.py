@@ -122,7 +122,7 @@ class Lane:
         self._definitions = Definitions(self.log, self.segment_indexes, layouts, config_version)
         self._cursors_of: dict[str, list[Cursor]] = {}  # by stream; filled on demand
         self._counts: Counter[str] = Counter()  # records of the active segment, by stream
-        self._sizes: Counter[str] = Counter()  # their bytes before compression
+        self._sizes: dict[str, int] = {}  # their bytes before compression
         self._ratio = 1.0  # the latest compression ratio, which new slices start with
         self._resized: dict[int, Segment] = {}  # segments whose compression ratio has changed, by index
         self._arrivals = bounds.Arrivals()
@@ -250,7 +250,7 @@ class Lane:
         self._marked_ns = self._maintained_ns = elapsed_ns
         if (active := self.log.active) is not None:
             self._counts = Counter(self._recovered_state.stream_counts(active))
-            self._sizes = self._stored.sizes(active, self._counts)
+            self._sizes = dict(self._stored.sizes(active, self._counts))
         self._stored.set_start(elapsed_ns)
         if self._new_from is None:
             self._stored.close()
@@ -316,7 +316,7 @@ class Lane:
         for (position, _, _, body), (batch, stream) in zip(records, batches):  # noqa: B905 - a keyword is slow
             size = len(body) + OVERHEAD_BYTES
             counts[stream] += 1
-            sizes[stream] += size
+            sizes[stream] = sizes.get(stream, 0) + size  # faster than a `Counter`
             values[stream] += len(batch.values)
             cursors = self._cursors_of.get(stream)
             for cursor in self._index_cursors(stream) if cursors is None else cursors:
@@ -573,7 +573,7 @@ class Lane:
             self.segment_indexes.drop(old)
             self.inventory.on_sealed(old, counts)
             self._resized[old.index] = old
-        self._counts, self._sizes = Counter(), Counter()
+        self._counts, self._sizes = Counter(), {}
         self._definitions.clear()
         self._segment_elapsed_ns = elapsed_ns
         self.thinning.reset_search()
