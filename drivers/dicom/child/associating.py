@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from pynetdicom import evt
 from pynetdicom.association import Association
+from pynetdicom.pdu_primitives import A_ASSOCIATE
 
 from gateway.aio.tls import TlsFiles, client_context
 
@@ -48,8 +49,9 @@ def tls_files(files: Mapping[str, str | None]) -> TlsFiles:
 
 def association_failure(association: Association, calling: str, title: str, *, with_tls: bool = False) -> str:
     """Return why an association was not established, with a hint on what to check."""
-    response = association.acceptor.primitive
-    if not association.is_rejected or response is None:
+    # pynetdicom aborts without reading a rejection that arrives before it has checked the connection.
+    response = association.acceptor.primitive or association.dul.peek_next_pdu()
+    if not isinstance(response, A_ASSOCIATE) or not response.result:
         tls_hint = ", or one side does not trust the other's certificate" if with_tls else ""
         return f"no association: the request timed out or was aborted{tls_hint}"
     reason = str(response.reason_str)
