@@ -101,6 +101,7 @@ def test_manual_failover_and_give_back(tmp_path: Path) -> None:
         assert north.cluster("get", "orders/1").startswith("b")
         north.cluster("put", "orders/1", "a")
         until(lambda: south.cluster("get", "orders/1").startswith("a"), "the copy")
+        until(lambda: "replicated to this site" in south.cluster("leads"), "the first comparison")
         north.storages[1].kill()
         until(lambda: "unreachable" in south.cluster("sites"), "the loss")
         assert "north leads these keys and does not respond" in south.cluster("put", "orders/1", "c")
