@@ -59,7 +59,7 @@ class RetrySchedule:
         """Schedule the next probe of a topic."""
         topic.due_ns = now_ns + RETRY_NS
         if topic.is_disruptive:
-            if was_probe:
+            if was_probe and now_ns >= self._disruptive_due_ns:  # probes sent together count once
                 self._backoff_ns = min(DISRUPTIVE_RETRY_MAX_NS, 2 * self._backoff_ns)
             self._disruptive_due_ns = now_ns + self._backoff_ns
 
