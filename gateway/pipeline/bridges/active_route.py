@@ -64,6 +64,7 @@ class ActiveRoute:
         self.event_ns: int | None = None  # the source's own time of its last event
         self.recent_events: list[tuple[int, Value]] = []  # their times and values, oldest first
         self.announced: tuple[int, Value] | None = None  # arrival and value whose event may follow
+        self.has_current_report = False  # until then, its state is that of a backlog, which may continue
         self.is_held = False  # the source has no value to write
         self.is_stopped = False  # by a feedback loop or a reload
         self.obstacle = ""  # why the queue does not advance
@@ -186,6 +187,11 @@ class ActiveRoute:
             self.request(new)
         else:
             self.desired = new
+
+    def continue_first_backlog(self) -> None:
+        """Let the next state count as the first, if the previous one was only part of the same backlog."""
+        if not self.has_current_report and not self._has_requested:
+            self._accepted = None
 
     def _is_command(self, quality: Quality, *, is_accepted: bool) -> bool:
         """Return whether an event asks for a write by itself, even if it is not known to be a change."""

@@ -55,6 +55,8 @@ class Backlog:
             return False
         if not is_current and now_ns >= self._open_until_ns.get(active, now_ns):
             return False  # one of the clocks is wrong
+        if age_ns is None or not 0 <= age_ns <= now_ns - self._started_ns:
+            active.continue_first_backlog()
         earlier = self._held.get(active)
         active.replaced += earlier is not None
         self._held[active] = _Held(value, quality, now_ns if earlier is None else earlier.first_ns, now_ns)

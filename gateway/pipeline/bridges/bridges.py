@@ -85,6 +85,7 @@ class Bridges(FlowService[BridgePlan]):
             if active.seen is None and active.value_route is None:
                 reading = self._read(route.source.device, route.source.tag)
                 if reading is not None and reading.received_ns and self._takes_at_reload(route, reading):
+                    active.has_current_report = reading.value is not None
                     self._accept(active, reading.value, reading.quality, Report.STATE)
         return True
 
@@ -266,6 +267,7 @@ class Bridges(FlowService[BridgePlan]):
         is_past = report is Report.STATE and (has_waited or is_copy_of_misdated(batch, quality))
         if is_past and self._backlog.hold(active, value, quality, age_ns=None, now_ns=now_ns):
             return
+        active.has_current_report |= value is not None and not quality & STALE
         self._accept(active, value, quality, report)
 
     def _accept_event(self, active: ActiveRoute, batch: Batch, row: int, quality: Quality) -> None:
@@ -292,6 +294,7 @@ class Bridges(FlowService[BridgePlan]):
         if not (is_held and is_resent):
             active.event_ns = time_ns or active.event_ns
         if not is_held:
+            active.has_current_report |= value is not None
             self._accept(active, value, quality, Report.STATE if is_copy else Report.EVENT)
 
     def _accept(self, active: ActiveRoute, value: Value, quality: Quality, report: Report) -> None:
