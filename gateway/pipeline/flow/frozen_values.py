@@ -73,7 +73,7 @@ class FrozenValues:
         self._originals: dict[Layout, dict[int, tuple[Quality, int]]] = {}  # quality and time of arrival
         self._checked: dict[Layout, int] = {}  # `Snapshot.change` when the layout was last examined
         self._announced: set[Layout] = set()  # those whose unread points were reported in this pause
-        self._held: set[Layout] = set()  # marked by `mark_held`, which tells no receiver
+        self._held: set[Layout] = set()  # marked by `mark_held`, but not yet reported to receivers
 
     def original_quality(self, layout: Layout, column: int) -> Quality | None:
         """Return the quality that a value had before it was marked, or None if it was not marked."""
@@ -155,6 +155,8 @@ class FrozenValues:
         marked_wall_ns, marked_ns = self._marked_at or (0, now_ns + 1)
         kept: dict[Layout, dict[int, tuple[Quality, int]]] = {}
         for snapshot in snapshots:
+            if self._marked_at is None and snapshot.layout not in self._originals:
+                continue  # an earlier pass has restored it
             view, originals = snapshot.view(), self._originals.get(snapshot.layout, {})
             newest_ns = max((item_at(view.monotonic_ns, at) for at in range(len(view.layout))), default=0)
             is_silent = newest_ns < self._resumed_ns and now_ns - self._resumed_ns < SILENT_NS

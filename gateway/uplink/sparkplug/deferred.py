@@ -15,7 +15,8 @@ from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.ordered_set import OrderedSet
-from gateway.pipeline.flow.outbox import Entry, Outbox, Position
+from gateway.pipeline.flow.outbox import Entry, Position
+from gateway.pipeline.flow.outbox_entry import EntrySource
 
 DEFERRED_MAX: Final = 10_000
 DEFERRED: Final = Bound(
@@ -88,7 +89,7 @@ class DeferredBatches:
             if not waiting:
                 del self._waiting[device]
             batch = self._records[key]
-            return Entry(cast("Outbox", self), position, position, batch, stream, is_historical=True)
+            return Entry(cast("EntrySource", self), position, position, batch, stream, is_historical=True)
         return None
 
     def release_unpublished(self, published: Container[str]) -> None:

@@ -11,7 +11,8 @@ from collections.abc import Iterable
 from typing import Final, cast
 
 from gateway.core.clock import NS_PER_S
-from gateway.pipeline.flow.outbox import Entry, Outbox
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.outbox_entry import EntrySource
 from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection
 from gateway.pipeline.journal.codec import Layouts
 from gateway.uplink.mqtt.hangups import HANG_UP, Denials
@@ -140,7 +141,7 @@ class RejectedRecords:
         if message is None:
             return None
         (((position, stream), batch),) = decode_records(message.payload, self._layouts)
-        entry = Entry(cast("Outbox", self), position, position, batch, stream, is_historical=True)
+        entry = Entry(cast("EntrySource", self), position, position, batch, stream, is_historical=True)
         self._taken[entry] = message
         return entry
 

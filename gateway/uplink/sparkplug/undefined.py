@@ -12,7 +12,8 @@ from gateway.client.sparkplug.wire.topics import MessageType
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point
 from gateway.pipeline.flow.batch_rows import columns_of
-from gateway.pipeline.flow.outbox import Entry, Outbox
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.outbox_entry import EntrySource
 from gateway.pipeline.flow.rejected import Rejection
 
 _NAMED_TAGS: Final = 3  # tags that a reason lists by name
@@ -78,7 +79,7 @@ class PartlySent:
 
     def entry(self) -> Entry:
         """Return the entry to send in place of the original."""
-        return msgspec.structs.replace(self._original, outbox=cast("Outbox", self))
+        return msgspec.structs.replace(self._original, outbox=cast("EntrySource", self))
 
     @property
     def sent_bytes(self) -> int:

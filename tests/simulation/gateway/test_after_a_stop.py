@@ -1,4 +1,4 @@
-"""What the next run and the offline tools find in the state directory."""
+"""Tests of loss reports and offline history queries after a stop."""
 
 from __future__ import annotations
 

@@ -163,7 +163,7 @@ def history_is_complete(timeline: Timeline) -> Iterator[Violation]:
 
 
 def history_is_not_thinned(timeline: Timeline) -> Iterator[Violation]:
-    """What a rule removes from its own backlog does not show as missing in the history."""
+    """Thinning the backlog of a rule leaves no gap in the history."""
     for note in timeline.trace.noted("thinned", "history"):
         yield Violation("history is thinned", f"at {note.at_s:.1f} s: {note.data}")
 
