@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from gateway.config.device_cache import DeviceCache
 from gateway.config.device_patterns import DevicePatterns
-from gateway.config.device_tags import DeviceTags, TemplateTags
+from gateway.config.device_tags import DeviceTags, TemplateTags, per_template
 from gateway.config.device_texts import LazyMapping
 from gateway.config.discovered_tags import DiscoveredTags
 from gateway.config.faults import Collector, ErrorEntry, locate, validate
@@ -34,6 +34,7 @@ from gateway.config.tag_tables import TagTable
 from gateway.config.tree import FilePosition, Key, Mapping, Node, is_null, merge_nodes, to_python, without
 from gateway.config.values import NAME_EXPECTED, is_name
 from gateway.config.virtual import VirtualDevice, VirtualTag, as_virtual, keys_of
+from gateway.core.identity import NO_UIDS, Uids
 
 MERGED_KEYS: Final = ("use", "defaults", "tags")
 WITHOUT_LINK: Final = ""
@@ -290,6 +291,7 @@ class Devices:
             found_at=self._discovered.addresses.get(name, frozenset()),
             found_in=self._discovered.files.get(name, ""),
             pattern=self._patterns.origins.get(name, ""),
+            uids=Uids(model.uid or "", per_template(specs, _tag_uids)) or NO_UIDS,
         )
 
     def _link_of(
@@ -486,6 +488,10 @@ class Devices:
                 "this key in a tag, or defaults: {scan: NAME} for all tags",
             )
         return error
+
+
+def _tag_uids(specs: MappingOf[str, TagSpec]) -> dict[str, str]:
+    return {name: spec.model.uid for name, spec in specs.items() if spec.model.uid}
 
 
 def _mapping(node: Node | None) -> Mapping:

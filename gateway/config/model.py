@@ -68,3 +68,6 @@ class Model(BaseModel):
 def defaults(model: type[ModelT]) -> Callable[[], ModelT]:
     """Return a `Field(default_factory=…)` factory for a nested section that the user omitted."""
     return lambda: model.model_validate({})
+
+
+UID_DESCRIPTION: Final = "Identity under which its state is stored. A rename sets it. Default: the name."

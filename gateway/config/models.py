@@ -10,7 +10,7 @@ from pydantic import BeforeValidator, Field
 
 from gateway.config.alarms import DeviceAlarm
 from gateway.config.form_hints import FormHints
-from gateway.config.model import Attributes, Model, Name, TopicText, defaults
+from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, TopicText, defaults
 from gateway.config.publish import Binary, Buffer, Patterns, Publish, Report
 from gateway.config.scalars import format_value
 from gateway.config.slow_lines import Budget
@@ -166,6 +166,7 @@ class ServerLink(Link):
     """Settings common to all links on which the gateway is the server."""
 
     role: Literal["server"] = Field(description="server: clients connect to the gateway and read its points.")
+    uid: Name | None = Field(None, description=UID_DESCRIPTION)
 
     timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]  # not configurable: a server does not read devices
 
@@ -337,6 +338,7 @@ class Device(Model):
     alarm: DeviceAlarm | None = Field(
         None, description="Raises an alarm if the device sends no data: `{silent: 1m}`. See alarms.md."
     )
+    uid: Name | None = Field(None, description=UID_DESCRIPTION)
 
     def problems(self) -> Iterable[Problem]:
         if self.alarm is not None:
@@ -344,6 +346,10 @@ class Device(Model):
                 Problem(("alarm", *problem.path), problem.found, problem.expected)
                 for problem in self.alarm.problems()
             )
+
+    def field_address(self) -> str:
+        """Return what tells this device from the others on its link, whatever its name. The text is stored."""
+        return self.station()
 
     def station(self) -> str:
         """Return the device's number on its link (`{unit}` in topics) as text, or an empty string if it has
@@ -390,6 +396,7 @@ class Uplink(Model):
     """All schemes that the key `url` accepts. The console selects the kind of a new uplink by them."""
 
     kind: str = Field(description="The kind of the uplink.")
+    uid: Name | None = Field(None, description=UID_DESCRIPTION)
 
     @property
     def batch_interval_s(self) -> float | None:

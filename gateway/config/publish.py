@@ -284,6 +284,12 @@ class Publish(Model):
     buffer: Buffer = Field(
         default_factory=defaults(Buffer), description="Buffering of values while the uplink is down."
     )
+    uid: str | None = Field(
+        None,
+        min_length=1,
+        description="Identity of the rule's backlog on its uplink. A rename sets it. Default: its topic or "
+        "table, `match` and `where`.",
+    )
 
     @property
     def identifies_device(self) -> bool:

@@ -36,6 +36,7 @@ from gateway.config.values import HostPort
 from gateway.config.virtual import is_read
 from gateway.core.conversion import Conversion, WireForm
 from gateway.core.errors import InvariantError, PathPart, Problem
+from gateway.core.identity import NO_UIDS, Identities, Uids
 from gateway.core.point import Point, with_device
 from gateway.core.point_kind import PointTraits
 
@@ -88,6 +89,7 @@ class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
     found_in: str = ""  # the file that stores the discovered tags
     pattern: str = ""  # for a discovered device, the entry of `Site.device_patterns` that it comes from
     found_at: frozenset[str] = frozenset()  # addresses of all discovered tags, including omitted ones
+    uids: Uids = NO_UIDS
 
     def as_read(self) -> DeviceSpec:
         """Return the device with only the tags that its driver reads, excluding virtual tags."""
@@ -295,6 +297,11 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
         for device in (*self.devices.values(), *self.device_patterns.values()):
             by_link.setdefault(device.link, []).append(device)
         return by_link
+
+    @cached_property
+    def identities(self) -> Identities:
+        """Converts between the names and the identities of devices and tags."""
+        return Identities({name: device.uids for name, device in self.devices.items() if device.uids})
 
     @cached_property
     def has_spilling_buffer(self) -> bool:

@@ -10,7 +10,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config.alarms import TagAlarm
 from gateway.config.form_hints import FormHints
-from gateway.config.model import Attributes, Model, Name
+from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name
 from gateway.config.scalars import format_choices, format_value
 from gateway.config.values import Deadband, Duration, Text, fault
 from gateway.core.errors import Problem
@@ -239,6 +239,7 @@ class Tag(Model):
         "or `{below: good, above: bad}`.",
     )
     write: Write | None = Field(None, description="Makes the tag writable. Without it the tag is read-only.")
+    uid: Name | None = Field(None, description=UID_DESCRIPTION)
 
     def value_type(self) -> ValueType:
         """Return the type of the value that the driver provides. Each driver's model implements this."""
@@ -272,6 +273,11 @@ class Tag(Model):
     def jump_flags(self) -> int:
         """The native flags with which a device indicates that a counter was reset or rolled over."""
         return 0
+
+    def field_address(self) -> str:
+        """Return what the tag reads or writes in its device, whatever its name, or "". The text is stored."""
+        at = getattr(self, "at", None)
+        return "" if at is None else str(at)
 
     def point_type(self) -> ValueType:
         """Return the type of the value after `expr`, as it is published and exposed."""

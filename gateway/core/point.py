@@ -8,6 +8,8 @@ from typing import Final, TypeAlias, overload
 
 import msgspec
 
+from gateway.core.identity import NO_UIDS, Uids
+
 Scalar: TypeAlias = bool | int | float | str | bytes | None
 
 Value: TypeAlias = "Scalar | list[Value] | dict[str, Value]"
@@ -165,7 +167,7 @@ class Layout:
     use besides device and tag: site, link, template, unit …
     """
 
-    __slots__ = ("attributes", "device", "index", "is_of_spans", "points", "scan")
+    __slots__ = ("attributes", "device", "index", "is_of_spans", "points", "scan", "uids")
 
     def __init__(
         self,
@@ -176,6 +178,7 @@ class Layout:
         attributes: Mapping[str, str] | None = None,
         is_of_spans: bool = False,
         like: Layout | None = None,
+        uids: Uids = NO_UIDS,
     ) -> None:
         """Create a layout.
 
@@ -188,18 +191,23 @@ class Layout:
         self.points: Sequence[Point] = points if isinstance(points, TemplatePoints) else tuple(points)
         self.index: Final = _index(self.points, like)
         self.attributes = dict(attributes or {})
+        self.uids = uids  # set by the gateway, not by drivers
         if isinstance(points, DevicePoints) and points.layout is None:
             points.layout = self
         if len(self.index) != len(self.points):
             raise ValueError(f"layout {device}/{scan}: duplicate tag")
 
     def show_as(self, other: Layout) -> None:
-        """Copy display texts and attributes from a layout that is otherwise identical."""
+        """Copy display texts, attributes and `uid` keys from a layout that is otherwise identical."""
         if other is self:
             return
-        if [(point.name, point.type) for point in other.points] != [(p.name, p.type) for p in self.points]:
+        if other.points is not self.points and _names_and_types(other) != _names_and_types(self):
             raise ValueError(f"{self!r} cannot copy display texts from {other!r}: the points differ")
-        self.points, self.attributes = other.points, other.attributes
+        self.points, self.attributes, self.uids = other.points, other.attributes, other.uids
+
+    def identity(self, tag: str) -> str:
+        """Return the identity of a tag. For a stored layout, it is that of the time of recording."""
+        return self.uids.identity(self.device, tag)
 
     @property
     def declared_points(self) -> Sequence[Point]:
@@ -216,6 +224,10 @@ class Layout:
 
     def __repr__(self) -> str:
         return f"Layout({self.device!r}, scan={self.scan!r}, {len(self.points)} points)"
+
+
+def _names_and_types(layout: Layout) -> list[tuple[str, ValueType]]:
+    return [(point.name, point.type) for point in layout.points]
 
 
 def _index(points: Sequence[Point], like: Layout | None) -> dict[str, int]:

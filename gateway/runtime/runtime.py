@@ -143,6 +143,8 @@ class Gateway:
             live_only=self._on_live_only,
         )
         del site
+        for layout, shown in zip(self.compiled.layouts, self.compiled.shown, strict=True):
+            layout.uids = shown.uids
         self._store.open(self.compiled.journal_layouts)
         self._losses = losses.LossRegister(
             self._store.filesystem,

@@ -34,7 +34,12 @@ from gateway.pipeline.plan.notes import note_layouts
 from gateway.pipeline.plan.partial_layouts import partial_layouts
 from gateway.pipeline.plan.planners import PlanInput, Planners
 from gateway.pipeline.plan.plugins import load_link_compiler, load_server_compiler
-from gateway.pipeline.plan.presentation import is_same_to_driver, unchanged_devices, with_current_labels
+from gateway.pipeline.plan.presentation import (
+    is_same_to_driver,
+    unchanged_devices,
+    with_current_labels,
+    with_current_uids,
+)
 from gateway.pipeline.plan.resettable_counters import resettable_counter_blocks
 from gateway.pipeline.plan.rules import check_rules
 from gateway.pipeline.plan.supplied import supplied_layouts
@@ -179,7 +184,7 @@ def compile_site(
     layouts.extend(block.layout for block in counter_blocks)
     bridges, bridge_problems = compile_bridges(site, layouts, virtual, links)
     problems.extend(bridge_problems)
-    current_layouts = [with_current_labels(layout, site) for layout in layouts]
+    current_layouts = [with_current_uids(with_current_labels(layout, site), site) for layout in layouts]
     problems.extend(check_rules(site, current_layouts))
     problems.extend(check_commands(site, current_layouts))
     problems.extend(check_loops(site, links.values(), current_layouts, virtual, windows))

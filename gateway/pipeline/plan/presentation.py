@@ -8,6 +8,7 @@ import msgspec
 
 from gateway.config.device_tags import DeviceTags
 from gateway.config.site import DeviceSpec, Site, TagSpec
+from gateway.core.identity import NO_UIDS
 from gateway.core.point import DevicePoints, Layout, Point, TemplatePoints
 
 
@@ -35,8 +36,8 @@ def _is_same_device(before: DeviceSpec, now: DeviceSpec) -> bool:
 
 
 def _bare_device(device: DeviceSpec) -> DeviceSpec:
-    model = device.model.model_copy(update={"attributes": {}, "alarm": None})
-    return msgspec.structs.replace(device, model=model, tags={}, attributes={})
+    model = device.model.model_copy(update={"attributes": {}, "alarm": None, "uid": None})
+    return msgspec.structs.replace(device, model=model, tags={}, attributes={}, uids=NO_UIDS)
 
 
 def _bare_tag(tag: TagSpec) -> TagSpec:
@@ -50,6 +51,7 @@ def _bare_tag(tag: TagSpec) -> TagSpec:
         "alarm": None,
         "home_assistant": None,
         "convert": None,
+        "uid": None,
     }
     bare["expr"] = "value" if model.is_calculated else None
     if model.write is not None:
@@ -82,6 +84,23 @@ def with_current_labels(layout: Layout, site: Site) -> Layout:
         points=points,
         attributes=device.attributes,
         is_of_spans=layout.is_of_spans,
+        uids=layout.uids,
+    )
+
+
+def with_current_uids(layout: Layout, site: Site) -> Layout:
+    """Return a configured layout with the `uid` keys of `site`. A stored layout must keep its own."""
+    device = site.devices.get(layout.device)
+    if device is None or device.uids == layout.uids:
+        return layout
+    return Layout(
+        device=layout.device,
+        scan=layout.scan,
+        points=layout.points,
+        attributes=layout.attributes,
+        is_of_spans=layout.is_of_spans,
+        like=layout,
+        uids=device.uids,
     )
 
 

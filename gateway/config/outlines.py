@@ -1,0 +1,44 @@
+"""Builds the `Outline` of a site."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping
+
+from gateway.config.device_tags import per_template
+from gateway.config.models import ServerLink
+from gateway.config.site import DeviceSpec, LinkSpec, Site, TagSpec
+from gateway.core.identity import Entry
+from gateway.core.outline import DeviceOutline, Outline, TagOutline
+
+
+def outline_of(site: Site, devices: Iterable[str] | None = None) -> Outline:
+    """Return the outline of a site, with all links, and with all devices or only the named ones."""
+    names = site.devices if devices is None else [name for name in devices if name in site.devices]
+    return Outline(
+        links=tuple([_link(site, spec) for spec in site.links.values()]),
+        devices={name: _device(site.devices[name]) for name in names},
+    )
+
+
+def _link(site: Site, spec: LinkSpec) -> Entry:
+    model, device = spec.model, site.devices.get(spec.name)
+    uid = model.uid if isinstance(model, ServerLink) else None
+    if device is not None and device.model.host is not None:  # an implicit link is renamed with its device
+        uid = device.model.uid
+    address = model.wire() or model.peer()  # stored as a digest, because a URL may contain a secret
+    digest = hashlib.sha256(f"{spec.driver} {spec.is_server} {address}".encode()).hexdigest()[:16]
+    return Entry(spec.name, uid or "", address and digest)
+
+
+def _device(spec: DeviceSpec) -> DeviceOutline:
+    return DeviceOutline(
+        spec.uids.device, spec.link, spec.model.field_address(), per_template(spec.tags, _tags)
+    )
+
+
+def _tags(specs: Mapping[str, TagSpec]) -> dict[str, TagOutline]:
+    return {
+        name: TagOutline(spec.model.uid or "", spec.model.field_address(), spec.point.type, spec.point.unit)
+        for name, spec in specs.items()
+    }

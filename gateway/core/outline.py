@@ -1,0 +1,114 @@
+"""The outline of a configuration: what each entry is and addresses. Unlike a `Site`, it can be stored."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cached_property
+from typing import Final
+
+import msgspec
+
+from gateway.core.identity import Entry, match
+from gateway.core.point import ValueType
+
+
+class TagOutline(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """One tag."""
+
+    uid: str
+    address: str  # within its device; empty for a calculated tag
+    type: ValueType
+    unit: str
+
+
+class DeviceOutline(msgspec.Struct, frozen=True, array_like=True):
+    """One device. Those of a template share their `tags`."""
+
+    uid: str
+    link: str  # empty if all its tags are calculated
+    station: str  # its address on the link
+    tags: dict[str, TagOutline]
+
+
+class Outline(msgspec.Struct, frozen=True, kw_only=True):
+    """The links, devices and tags of a configuration, or those that one owner of state refers to."""
+
+    links: tuple[Entry, ...] = ()  # including the servers
+    devices: dict[str, DeviceOutline] = {}
+
+    def tag(self, name: str) -> TagOutline | None:
+        """Return the tag `device/tag`, or None if there is none."""
+        device, _, tag = name.partition("/")
+        return self.devices[device].tags.get(tag) if device in self.devices else None
+
+
+class Succession:
+    """What became of the entries of one outline in another. Each mapping is from old name to new name."""
+
+    def __init__(self, old: Outline, new: Outline) -> None:
+        self.old: Final = old
+        self.new: Final = new
+        self.links: Final = match(old.links, new.links)
+
+    @cached_property
+    def devices(self) -> dict[str, str]:
+        """The devices that remain."""
+        return match(
+            [Entry(name, item.uid, self._old_place(item)) for name, item in self.old.devices.items()],
+            [Entry(name, item.uid, _place(item.link, item)) for name, item in self.new.devices.items()],
+        )
+
+    @cached_property
+    def tags(self) -> dict[str, str]:
+        """The tags that remain, as `device/tag`. A tag that moves to another device is found by address."""
+        pairs: dict[str, str] = {}
+        for before, after in self.devices.items():
+            old, new = self.old.devices[before].tags, self.new.devices[after].tags
+            names = {tag: tag for tag in old} if old == new else match(_entries(old), _entries(new))
+            pairs.update((f"{before}/{tag}", f"{after}/{now}") for tag, now in names.items())
+        left = [Entry(name, address=at) for name, at in self._old_field_points() if name not in pairs]
+        if not left:
+            return pairs
+        taken, wanted = set(pairs.values()), {entry.address for entry in left}
+        free = {name: at for name, at in self._new_field_points() if at in wanted and name not in taken}
+        moved = match(left, [Entry(name, address=at) for name, at in free.items()])
+        return pairs | {old: new for old, new in moved.items() if self.is_same_field_point(old, new)}
+
+    def is_same_field_point(self, old_name: str, new_name: str) -> bool:
+        """Return whether two tags have the same link, unit and address, whatever their names.
+
+        A link whose host was corrected is the same link. Tags without an address must match otherwise.
+        """
+        old, new = self.old.tag(old_name), self.new.tag(new_name)
+        if old is None or new is None or old.address != new.address:
+            return False
+        if not old.address:
+            return self.tags.get(old_name) == new_name
+        before = self.old.devices[old_name.partition("/")[0]]
+        after = self.new.devices[new_name.partition("/")[0]]
+        return self._old_place(before) == _place(after.link, after)
+
+    def _old_place(self, device: DeviceOutline) -> str:
+        return _place(self.links.get(device.link, ""), device)
+
+    def _old_field_points(self) -> Iterator[tuple[str, str]]:
+        for name, device in self.old.devices.items():
+            yield from _field_points(name, device, self._old_place(device))
+
+    def _new_field_points(self) -> Iterator[tuple[str, str]]:
+        for name, device in self.new.devices.items():
+            yield from _field_points(name, device, _place(device.link, device))
+
+
+def _place(link: str, device: DeviceOutline) -> str:
+    return link and f"{link} {device.station}"
+
+
+def _field_points(name: str, device: DeviceOutline, place: str) -> Iterator[tuple[str, str]]:
+    for tag, item in device.tags.items():
+        if place and item.address:
+            yield f"{name}/{tag}", f"{place} {item.address}"
+
+
+def _entries(tags: dict[str, TagOutline]) -> list[Entry]:
+    return [Entry(name, tag.uid, tag.address) for name, tag in tags.items()]
