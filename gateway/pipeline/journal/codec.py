@@ -17,6 +17,7 @@ from zlib import crc32
 import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind, Times
+from gateway.core.identity import NO_UIDS, Uids
 from gateway.core.point import DevicePoints, Layout, Point, SharedPoints, TemplatePoints, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.disk.record import Entry, Position
@@ -165,6 +166,7 @@ class _StoredLayout(msgspec.Struct, array_like=True, frozen=True):
     scan: str
     attributes: tuple[tuple[str, str], ...]
     points: tuple[Point, ...]
+    uids: Uids = NO_UIDS  # omitted when empty; older versions ignore it
 
 
 class _PointName(msgspec.Struct, gc=False):
@@ -398,10 +400,20 @@ def layout_content(layout: Layout) -> bytes:
     """Return a canonical encoding of a layout, which is equal only for equivalent layouts."""
     attributes = tuple(sorted(layout.attributes.items()))
     if isinstance(layout.points, DevicePoints):
-        encoded = _encode(layout.points.device).join(_around_device_names(layout.points.shared))
-        return _encode((layout.device, layout.scan, attributes, msgspec.Raw(encoded)))
-    points = tuple(map(_StoredPoint.from_point, layout.points))
-    return _encode(_StoredLayout(layout.device, layout.scan, attributes, points))
+        points = _encode(layout.points.device).join(_around_device_names(layout.points.shared))
+    else:
+        points = _encode(tuple(map(_StoredPoint.from_point, layout.points)))
+    fields = (layout.device, layout.scan, attributes, msgspec.Raw(points))
+    uids = _own_uids(layout)
+    return _encode((*fields, uids) if uids else fields)
+
+
+def _own_uids(layout: Layout) -> Uids:
+    """Return a layout's `uid` keys without those of the device's other tags."""
+    uids = layout.uids
+    if not uids.tags:
+        return uids
+    return Uids(uids.device, {tag: uids.tags[tag] for tag in layout.index if tag in uids.tags})
 
 
 @functools.lru_cache(maxsize=64)
@@ -499,10 +511,11 @@ RECONSTRUCTED_MAX: Final = 1024
 
 
 class _Content(NamedTuple):
-    """The content hash of a layout, valid while its points and attributes are the same objects."""
+    """The content hash of a layout, valid while its points, attributes and uids are the same objects."""
 
     points: object
     attributes: object
+    uids: object
     key: bytes
 
 
@@ -530,17 +543,23 @@ class Layouts:
         """Number of reconstructed layouts in memory, at most `RECONSTRUCTED_MAX`."""
         return len(self._reconstructed)
 
-    def use(self, layouts: Iterable[Layout]) -> None:
-        """Set the configured layouts. Those of the previous configuration may then be evicted."""
+    def use(self, layouts: Iterable[Layout]) -> list[Layout]:
+        """Set the configured layouts, and return those whose content `show_as` has changed.
+
+        Those of the previous configuration may then be evicted.
+        """
+        changed = []
         used = {self._register_content(layout).key for layout in layouts}
         for key in self._used - used:
-            layout = self._live[key]
-            self._cache(key, layout)
-            del self._live[key]
-            # otherwise the layout's content has changed, and the new entry stays
+            layout = self._live.pop(key)
             if self._contents[layout].key == key:
+                self._cache(key, layout)
                 del self._contents[layout]
+            else:  # the object no longer describes what was stored under this key
+                self._reconstructed.pop(key, None)
+                changed.append(layout)
         self._used = used
+        return changed
 
     def register(self, layout: Layout) -> tuple[bytes, bytes]:
         """Register the object to return for stored layouts with the same content.
@@ -555,8 +574,9 @@ class Layouts:
             content is None
             or content.points is not layout.points
             or content.attributes is not layout.attributes
+            or content.uids is not layout.uids
         ):
-            content = _Content(layout.points, layout.attributes, _key(layout_content(layout)))
+            content = _Content(layout.points, layout.attributes, layout.uids, _key(layout_content(layout)))
             self._contents[layout] = content
         self._live[content.key] = layout
         return content
@@ -580,7 +600,9 @@ class Layouts:
         device = stored.device
         attributes = dict(stored.attributes)
         if any([point.device != device for point in points]):  # noqa: C419 - a list is quicker
-            return Layout(device=device, scan=stored.scan, points=points, attributes=attributes)
+            return Layout(
+                device=device, scan=stored.scan, points=points, attributes=attributes, uids=stored.uids
+            )
         bare = tuple([msgspec.structs.replace(point, device="") for point in points])
         if len(self._templates) > RECONSTRUCTED_MAX:
             self._templates.clear()
@@ -591,6 +613,7 @@ class Layouts:
             points=TemplatePoints(device, of_template),
             attributes=attributes,
             like=like,
+            uids=stored.uids,
         )
         self._templates.setdefault(bare, (bare, layout))
         return layout

@@ -215,7 +215,9 @@ class Journal:
         """Register the configured layouts, so that stored batches with an equal layout are read back with
         these objects.
         """
-        self._layouts.use(layouts)
+        for layout in self._layouts.use(layouts):
+            for lane in self._each_lane:
+                lane.redefine(layout)
 
     def set_copies(self, copies: Copies) -> None:
         """Mark these columns in new records as copies, which are delivered but are not history."""

@@ -14,7 +14,7 @@ from gateway.aio.environment import current_environment
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, InvariantError, StorageFull
-from gateway.core.point import Priority
+from gateway.core.point import Layout, Priority
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.log import Log
 from gateway.disk.record import OVERHEAD_BYTES, Damage, Entry, Position, Record, identify
@@ -377,6 +377,10 @@ class Lane:
     def set_config_version(self, version: str) -> None:
         """Set the configuration version that is recorded with new layout definitions."""
         self._definitions.config_version = version
+
+    def redefine(self, layout: Layout) -> None:
+        """Write the definition of a changed layout again before its next batch."""
+        self._definitions.layout_ids.pop(layout, None)
 
     def remove_cursor(self, name: str) -> None:
         """Remove a cursor, and the segments that only it needs."""
