@@ -23,6 +23,7 @@ from gateway.config.kinds import Kinds
 from gateway.config.links import DeviceLink, Links, has_file_fields, resolve_file_paths
 from gateway.config.maps import Maps, unknown_template
 from gateway.config.mistakes import instead_of_interval
+from gateway.config.model import uid_of
 from gateway.config.models import Device
 from gateway.config.repeat import array_fault, expand_tags
 from gateway.config.scalars import choice, did_you_mean, format_value
@@ -291,7 +292,7 @@ class Devices:
             found_at=self._discovered.addresses.get(name, frozenset()),
             found_in=self._discovered.files.get(name, ""),
             pattern=self._patterns.origins.get(name, ""),
-            uids=Uids(model.uid or "", per_template(specs, _tag_uids)) or NO_UIDS,
+            uids=Uids(uid_of(model), per_template(specs, _tag_uids)) or NO_UIDS,
         )
 
     def _link_of(
@@ -491,7 +492,7 @@ class Devices:
 
 
 def _tag_uids(specs: MappingOf[str, TagSpec]) -> dict[str, str]:
-    return {name: spec.model.uid for name, spec in specs.items() if spec.model.uid}
+    return {name: uid for name, spec in specs.items() if (uid := uid_of(spec.model))}
 
 
 def _mapping(node: Node | None) -> Mapping:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Annotated, Final, TypeVar
+from functools import cache
+from typing import Annotated, Any, Final, TypeVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
@@ -12,6 +13,9 @@ from gateway.config.values import NAME, NAME_SIZE_MAX, fault
 from gateway.core.errors import Problem
 
 Name = Annotated[str, Field(pattern=NAME, max_length=NAME_SIZE_MAX)]
+
+UID: Final = "uid"
+UID_DESCRIPTION: Final = "Identity under which its state is stored. A rename sets it. Default: the name."
 
 
 PLACEHOLDERS: Final = ("site", "gateway", "device", "tag", "link", "template", "unit", "scan")
@@ -60,6 +64,14 @@ class Model(BaseModel):
         defer_build=True,  # a site uses only a few sections, so build validators on demand
     )
 
+    @classmethod
+    def __pydantic_init_subclass__(cls, **kwargs: Any) -> None:
+        """Leave the key `uid` to a plug-in's field that has it as its alias."""
+        super().__pydantic_init_subclass__(**kwargs)
+        fields = cls.model_fields
+        if UID in fields and any(name != UID == field.validation_alias for name, field in fields.items()):
+            del fields[UID]
+
     def problems(self) -> Iterable[Problem]:
         """Return cross-field validation errors, with paths relative to this model."""
         return ()
@@ -70,4 +82,14 @@ def defaults(model: type[ModelT]) -> Callable[[], ModelT]:
     return lambda: model.model_validate({})
 
 
-UID_DESCRIPTION: Final = "Identity under which its state is stored. A rename sets it. Default: the name."
+@cache
+def takes_uid(model: type[Model]) -> bool:
+    """Return whether a model's key `uid` is its identity. A plug-in may define that key for something else."""
+    field = model.model_fields.get(UID)
+    return field is not None and field.description == UID_DESCRIPTION
+
+
+def uid_of(model: Model) -> str:
+    """Return the identity that a device, tag, uplink or server states with `uid`, or an empty string."""
+    uid = getattr(model, UID, None)
+    return uid if uid and takes_uid(model.__class__) else ""
