@@ -3,8 +3,14 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
+from typing import Final, TypeVar
 
 import msgspec
+
+from gateway.core.outline import Outline, Succession
+
+Facts = TypeVar("Facts", bound=msgspec.Struct)
 
 
 class Impact(enum.StrEnum):
@@ -23,3 +29,45 @@ class Consequence(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     summary: str  # a sentence that says what happens
     items: tuple[str, ...] = ()  # one line for each affected tag, address or backlog
     remedy: str = ""  # a sentence that says how to avoid or accept it
+
+
+class Description(msgspec.Struct, frozen=True, kw_only=True):
+    """One side of a change, as plain data that can be stored or come from another process."""
+
+    outline: Outline = Outline()
+    facts: dict[str, bytes] = {}  # see `encode_facts`
+
+
+def encode_facts(facts: Iterable[msgspec.Struct | None]) -> dict[str, bytes]:
+    """Encode what the owners of state need to know about a configuration, by the name of each class."""
+    return {
+        type(item).__name__: msgspec.msgpack.encode(item, order="deterministic")
+        for item in facts
+        if item is not None
+    }
+
+
+class Change:
+    """The step from one configuration to another. Each owner of state derives its consequences from it."""
+
+    def __init__(self, old: Description, new: Description, *, is_start: bool = False) -> None:
+        self.succession: Final = Succession(old.outline, new.outline)
+        self.is_start: Final = is_start  # if so, the new configuration is already the active one
+        self._old: Final = old.facts
+        self._new: Final = new.facts
+
+    def old(self, kind: type[Facts]) -> Facts | None:
+        """Return an owner's facts about the previous configuration, or None if it has none."""
+        try:
+            return _decode(self._old, kind)
+        except msgspec.ValidationError:  # another release stored them
+            return None
+
+    def new(self, kind: type[Facts]) -> Facts | None:
+        """Return an owner's facts about the new configuration, or None if it has none."""
+        return _decode(self._new, kind)
+
+
+def _decode(facts: dict[str, bytes], kind: type[Facts]) -> Facts | None:
+    data = facts.get(kind.__name__)
+    return None if data is None else msgspec.msgpack.decode(data, type=kind)

@@ -171,6 +171,12 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     # `async (ports: Ports, removal: gateway.core.removal.Removal) -> Iterable[str]`: what the feature would
     # lose with these tags and devices. The review of a configuration change shows the warnings.
     removal_warnings: str = ""
+    # `async (ports: Ports, change: Change) -> Iterable[Consequence]`, of `gateway.core.change_plan`: what a
+    # new configuration does to the feature's state. It must change nothing.
+    change_plan: str = ""
+    # `(compiled: Compiled) -> msgspec.Struct | None`: what `change.old` and `change.new` return to
+    # `change_plan`. It may run in another process, and the result is stored, so it must hold no secret.
+    change_facts: str = ""
     commands: Mapping[str, CliCommand] = {}  # by name; "journal replay" adds a subcommand to another group
     command_hooks: str = ""  # a subclass of `gateway.terminal.hooks.CommandHooks`
     # `(config: Path, state: Path) -> None`, by the name of a file in the state directory. While that file

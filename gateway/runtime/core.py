@@ -89,6 +89,8 @@ class Core:
         self._clock: Final = clock
         self._fail: Final = fail
         self._store: Final = store
+        self.probation: Final = store.probation
+        self.ownerless: Final = store.ownerless
         self.links: Final = Links(compiled, supervisor=supervisor, clock=site_clock, state=state)
         gatekeeper = Gatekeeper(
             clock=site_clock,

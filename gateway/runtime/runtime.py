@@ -23,9 +23,11 @@ from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
 from gateway.core.errors import GatewayError, InvariantError, StorageError
+from gateway.core.probation import Probation
 from gateway.core.service import KeepsBacklog, Part
 from gateway.core.written_values import WrittenValues
 from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.ownerless import Ownerless
 from gateway.disk.state_directory import BACKLOG_AT_STOP
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import IN_FLIGHT_WITH_REJECTED_MAX, CommandDispatcher
@@ -374,6 +376,8 @@ class Gateway:
             ManualOverrides: core.overrides,
             Deliveries: core.deliveries,
             losses.LossRegister: self._losses,
+            Probation: store.probation,
+            Ownerless: store.ownerless,
             Journal: store.journal,
             HistoryService: history,
             Status: self.status,
@@ -391,6 +395,8 @@ class Gateway:
             others[restart_state.NAME] = self._restart_state
         if self._losses.has_findings:
             others[losses.NAME] = self._losses
+        if self._store.ownerless.has_findings:
+            others["ownerless"] = self._store.ownerless
         if self._left_behind.elsewhere:
             others[orphaned_backlog.NAME] = self._left_behind
         return {**self._core.parts, **self.services.parts, **others}

@@ -18,11 +18,14 @@ from gateway.core.errors import StorageError
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
+from gateway.core.probation import Probation
 from gateway.core.service import HEALTHY, Part, ServiceHealth
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.block import Compression
 from gateway.disk.filesystem import File
+from gateway.disk.ownerless import Ownerless
 from gateway.disk.record import Position
-from gateway.disk.state_directory import LOCK
+from gateway.disk.state_directory import LOCK, OWNERLESS
 from gateway.disk.writer import State
 from gateway.disk.written_formats import is_on_probation
 from gateway.pipeline.flow.receipts import joint_receipt
@@ -69,10 +72,15 @@ class Store(Part):
         notify: Callable[..., Any],
         fail: Callable[[BaseException], None],
         live_only: Callable[[], None],
+        probation: Probation | None = None,
     ) -> None:
         """`fail(error)` stops the gateway. `live_only()` is called when values are no longer stored."""
         self._environment: Final = current_environment()
         self.filesystem: Final = self._environment.filesystem
+        self.probation: Final = probation or Probation()
+        self.ownerless: Final = Ownerless(
+            AtomicFile(self.filesystem, state / OWNERLESS), clock=clock, probation=self.probation
+        )
         self._state = state
         self._lock: File | None = None
         self.directory: Final = Path(site.journal.directory or state) / "journal"
@@ -137,6 +145,7 @@ class Store(Part):
     def open(self, layouts: Sequence[Layout]) -> None:
         """Recover the journal and persist the new epoch. Raises `StorageError`."""
         self._lock_state()
+        self.ownerless.open()
         self.journal.register(layouts)
         recovery = self.journal.open()
         for message in recovery.messages:

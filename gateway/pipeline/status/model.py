@@ -29,6 +29,7 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     verdicts: tuple[Verdict, ...]  # by kind, then in the order of the configuration
     reasons: tuple[str, ...]  # findings that make `/healthz` return 503
     warnings: tuple[str, ...]  # all other findings, without duplicates
+    notices: tuple[str, ...] = ()
 
 
 class HealthModel:
@@ -66,6 +67,7 @@ class HealthModel:
             verdicts=tuple(sorted(verdicts.values(), key=lambda verdict: _KIND_ORDER[verdict.facts.kind])),
             reasons=tuple(reasons),
             warnings=tuple([text for text in warnings if text not in reasons]),
+            notices=tuple([text for sample in samples for text in sample.notices]),
         )
 
     def _attribute_crashes(self, components: dict[str, Component]) -> dict[str, list[TaskProblem]]:
@@ -128,6 +130,7 @@ class _PartSample:
         self._prefix = "" if health.names_itself else f"{name}: "
         self.reasons = [self._prefix + text for text in health.reasons]
         self.warnings = [self._prefix + text for text in health.warnings]
+        self.notices = [self._prefix + text for text in health.notices]
         fatal = [text for text in health.reasons if not self._attribute(text)]
         others = [text for text in health.warnings if not self._attribute(text)]
         if fatal or others:

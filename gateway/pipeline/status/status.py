@@ -215,7 +215,8 @@ class Status:
 
 
 def _health_of(report: HealthReport) -> Health:
-    return Health(ok=not report.reasons, reasons=report.reasons, warnings=report.warnings)
+    notices = report.notices or msgspec.UNSET
+    return Health(ok=not report.reasons, reasons=report.reasons, warnings=report.warnings, notices=notices)
 
 
 def _component_status(verdict: Verdict, now_ns: int, wall_ns: int) -> api.ComponentStatus:

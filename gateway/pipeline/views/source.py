@@ -297,6 +297,7 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     ok: bool
     reasons: tuple[str, ...] = ()  # reasons why it is unhealthy, one line each
     warnings: tuple[str, ...] = ()  # problems that need attention although no values are lost, one line each
+    notices: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET  # worth knowing, but no problem
 
 
 class Liveness(msgspec.Struct, frozen=True, kw_only=True):
