@@ -244,6 +244,9 @@ class BacnetTag(Tag):
     def address(self) -> str:
         return str(self.reference())
 
+    def field_address(self) -> str:
+        return self.address()
+
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         is_present_value = self.at.property == PRESENT_VALUE and self.at.index is None

@@ -9,6 +9,7 @@ from pydantic import Field
 
 from drivers.can.address import AddressField
 from drivers.can.bus.keys import INTERFACES, SOCKETCAN, BitRate, Channel, Files, is_interface
+from drivers.can.canopen.address import ObjectAddress
 from drivers.can.canopen.keys import CanopenKeys
 from drivers.can.j1939.keys import J1939DeviceKeys, J1939LinkKeys, J1939TagKeys
 from drivers.can.signals.address import BitField, NamedSignal
@@ -143,6 +144,16 @@ class CanDevice(J1939DeviceKeys, CanopenKeys, SignalKeys, Device):
         number = self.node if self.node is not None else self.source
         return "" if number is None else str(number)
 
+    def field_address(self) -> str:
+        name = self.name
+        if self.node is not None:
+            return f"node {self.node}"
+        if name is None or self.source is not None:
+            return self.station()
+        return f"name {name.value:X}/{name.mask:X}" + (
+            "" if name.expected_at is None else f"@{name.expected_at}"
+        )
+
     def files(self) -> tuple[str, ...]:
         return () if self.eds is None else (self.eds,)
 
@@ -230,6 +241,15 @@ class CanTag(J1939TagKeys, SignalTagKeys, Tag):
 
     def place(self) -> str:
         return str(self.at)
+
+    def field_address(self) -> str:
+        place = self.at.place
+        text = str(place)
+        if isinstance(place, BitField):
+            text = text.partition(" (")[0]  # without scale and offset
+        elif isinstance(place, ObjectAddress):
+            text = text.partition(":")[0]  # without the type
+        return text if self.destination is None else f"{text} to {self.destination}"
 
 
 MODELS: Final = DriverModels(link=CanLink, device=CanDevice, tag=CanTag)

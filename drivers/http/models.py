@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Iterator
 from typing import Annotated, ClassVar, Final, Literal
 from urllib.parse import quote, unquote
 
 from pydantic import AfterValidator, Field
 
-from gateway.client.messages.models import FieldPath, MessageKeys, MessageTag
+from gateway.client.messages.models import FieldPath, MessageKeys, MessageTag, format_where
 from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.form_hints import FormHints
 from gateway.config.kinds import DriverModels
@@ -154,6 +155,13 @@ class HttpLink(WebClientKeys, Link):
         )
         queries = "&".join(filter(None, (address.query, quote(query, safe=f"{PATH_SAFE}?"))))
         return (full or "/") + (queries and f"?{queries}")
+
+    def field_address_of(self, name: str, device: Device) -> str:
+        assert isinstance(device, HttpDevice)
+        target = hashlib.sha256(self.target_of(name, device).encode()).hexdigest()[
+            :16
+        ]  # it may hold a secret
+        return " ".join(filter(None, [target, device.records, *format_where(device.where)]))
 
 
 def webhook_path(target: str) -> str:

@@ -7,9 +7,11 @@ from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import Field
 
+from drivers.iec104.tag import Iec104Tag
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Model, defaults
 from gateway.config.models import Device
+from gateway.config.tag import Tag
 from gateway.config.values import Duration
 from gateway.core.errors import Problem
 
@@ -100,6 +102,9 @@ class Iec104Device(Device):
 
     def station(self) -> str:
         return str(self.common_address)
+
+    def field_outputs(self, tag: Tag) -> Iterable[str]:
+        return (f"{self.common_address} {tag.command_address}",) if isinstance(tag, Iec104Tag) else ()
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -161,6 +161,15 @@ class Iec104Tag(Information, Tag):
     def address(self) -> str:
         return str(self.at)
 
+    def field_address(self) -> str:
+        is_separate = self.write is not None and self.write.at not in {None, self.at}
+        return f"{self.at} write {self.command_address}" if is_separate else str(self.at)
+
+    @property
+    def command_address(self) -> int:
+        """The address of the information object that commands are sent to."""
+        return self.at if self.write is None or self.write.at is None else self.write.at
+
     @property
     def jump_flags(self) -> int:
         return int(CounterFlag.CY | CounterFlag.CA) if self.type.family.name == "counter" else 0

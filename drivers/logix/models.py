@@ -125,6 +125,10 @@ class LogixTag(Tag):
     def address(self) -> str:
         return str(self.at)
 
+    def field_address(self) -> str:
+        name = str(self.at._replace(bit=None)).lower()
+        return name if self.at.bit is None else f"{name} bit {self.at.bit}"
+
     def problems(self) -> Iterable[Problem]:
         data_type = self.variable().type
         if self.type is None and self.at.bit is None:

@@ -10,11 +10,13 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from drivers.modbus.address import Address, parse
 from drivers.modbus.coding import TEXT_OR_INT, At
+from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Model, Name
 from gateway.config.models import Device
 from gateway.config.scalars import format_value
+from gateway.config.tag import Tag
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 
@@ -150,3 +152,13 @@ class ModbusDevice(Device):
 
     def station(self) -> str:
         return str(self.unit)
+
+    def field_address(self) -> str:
+        return f"{self.unit} shift {self.shift}" if self.shift else str(self.unit)
+
+    def field_outputs(self, tag: Tag) -> Iterable[str]:
+        return (
+            [f"{self.unit} {at}" for at in tag.field_outputs(self.shift)]
+            if isinstance(tag, ModbusTag)
+            else ()
+        )

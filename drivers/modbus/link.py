@@ -224,6 +224,9 @@ class ModbusLink(Link):
     def peer(self) -> str:
         return str(self.host) if self.port is None else f"{self.port} {self.serial}"
 
+    def field_address(self) -> str:
+        return super().field_address().removesuffix(f" socket {self.socket}")
+
     def files(self) -> tuple[str, ...]:
         return certificate_files(self)
 

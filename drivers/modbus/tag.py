@@ -145,6 +145,35 @@ class ModbusTag(Coding, Tag):
     def place(self) -> str:
         return str(self.at) if self.bit is None else f"{self.at} bit {self.bit}"
 
+    def field_address(self) -> str:
+        text = f"{self.at} bit {','.join(map(str, self._used_bits()))}" if self.is_part else str(self.at)
+        write = self.write
+        if write is not None and write.at is not None and (write.at, write.bit) != (self.at, self.bit):
+            text += f" write {write.at}" + ("" if write.bit is None else f" bit {write.bit}")
+        return text if write is None or write.off_at is None else f"{text} off {write.off_at}"
+
+    def field_outputs(self, shift: int) -> Iterable[str]:
+        """Yield the coils, registers or bits of registers that commands write to."""
+        write, bits = self.write, self._used_bits()
+        if write is None:
+            return
+        if write.at is not None and self.data_type is DataType.BOOL:
+            bits = range(0) if write.bit is None else range(write.bit, write.bit + 1)
+        for table, start in filter(None, (write.at or self.at, write.off_at)):
+            for offset in range(start + shift, start + shift + self.count):
+                at = Address(table, offset)
+                yield from [f"{at} bit {bit}" for bit in bits] or [str(at)]
+
+    def _used_bits(self) -> range:
+        """Return the bits that hold the value, or none if it fills its registers."""
+        if self.bit is not None:
+            return range(self.bit, self.bit + 1)
+        if self.bits is not None:
+            return range(self.bits[0], self.bits[1] + 1)
+        if self.is_part:
+            return range(8, 16) if self.byte == "high" else range(8)
+        return range(0)
+
     def address_group(self) -> Hashable:
         """Return the table. The offset matters only near its end, and with `scale: {power: …}`."""
         table, offset = self.at

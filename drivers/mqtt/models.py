@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, ClassVar, Final, Literal
@@ -10,7 +11,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
 from drivers.mqtt.topics import DEVICE_TOPIC, parse_template
 from drivers.mqtt.wildcards import is_within
-from gateway.client.messages.models import FieldPath, MessageKeys, MessageTag
+from gateway.client.messages.models import FieldPath, MessageKeys, MessageTag, format_where
 from gateway.client.messages.payloads import Format
 from gateway.client.messages.templates import render_command
 from gateway.client.mqtt.link import BrokerLink
@@ -20,7 +21,7 @@ from gateway.config.form_hints import FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.model import Model
 from gateway.config.scalars import format_value
-from gateway.config.tag import Write
+from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import Problem, split_found_expected
 from gateway.core.point import ValueType
@@ -164,6 +165,13 @@ class MqttDevice(MessageKeys, DiscoveringDevice):
             and not any(is_within(excluded, topic) for excluded in self.exclude)
         )
 
+    def field_address(self) -> str:
+        return " ".join([self.topic, *format_where(self.where)])
+
+    def field_outputs(self, tag: Tag) -> Iterable[str]:
+        write = tag.write
+        return (write.output().replace(DEVICE_TOPIC, self.topic),) if isinstance(write, MqttWrite) else ()
+
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         for problem in self.availability.problems() if self.availability else ():
@@ -208,6 +216,10 @@ class MqttWrite(Write):
             expected = "qos: 1 or verify: readback, because otherwise nothing confirms the command"
             yield Problem(("qos",), "qos: 0 with verify: none", expected)
 
+    def output(self) -> str:
+        """Return the topic and the payload's template, which together select what a command sets."""
+        return f"{self.topic} {json.dumps(self.payload, sort_keys=True)}"
+
 
 class MqttTag(MessageTag):
     """A field of a device's messages."""
@@ -229,6 +241,11 @@ class MqttTag(MessageTag):
 
     def address(self) -> str:
         return self.at if self.topic == (DEVICE_TOPIC,) else f"{', '.join(self.topic)} {self.at}".rstrip()
+
+    def field_address(self) -> str:
+        if self.write is not None and not self.place():
+            return f"write {self.write.output()}"
+        return " ".join([*sorted(self.topic), super().field_address()])
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -190,6 +190,11 @@ class S7Tag(Tag):
     def address(self) -> str:
         return str(self.variable())
 
+    def field_address(self) -> str:
+        variable = self.variable()
+        byte = str(variable._replace(bit=0)).removesuffix(".0")
+        return f"{byte} bit {variable.bit}" if variable.type == "bool" else byte
+
     def problems(self) -> Iterable[Problem]:
         declared = self._declared()
         if problem := self._type_problem(declared):

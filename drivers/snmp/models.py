@@ -118,6 +118,9 @@ class SnmpDevice(Device):
         Field(None, description="The table row that replaces `{index}` in the OIDs of the tags.")
     )
 
+    def field_address(self) -> str:
+        return self.index or ""
+
 
 class SnmpTag(Tag):
     """An object of the agent."""
@@ -151,6 +154,9 @@ class SnmpTag(Tag):
 
     def address(self) -> str:
         return self.at
+
+    def field_address(self) -> str:
+        return f"{self.at} rate" if self.rate_ns else self.at
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

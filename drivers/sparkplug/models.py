@@ -95,6 +95,9 @@ class SparkplugDevice(Device):
     def station(self) -> str:
         return self.device or self.node
 
+    def field_address(self) -> str:
+        return "/".join(filter(None, (self.group, self.node, self.device)))
+
 
 def node_filter(address: Address) -> str:
     """Return the topic filter for all messages of an edge node, which share one sequence."""

@@ -14,6 +14,7 @@ from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, Topic
 from gateway.config.publish import Binary, Buffer, Patterns, Publish, Report
 from gateway.config.scalars import format_value
 from gateway.config.slow_lines import Budget
+from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text, fault
 from gateway.core.command_topics import REQUEST, is_direct_method, is_one_topic, one_topic_problems
 from gateway.core.conversion import WireForm
@@ -144,6 +145,15 @@ class Link(Model):
     def peer(self) -> str:
         """Return the peer's address, for display."""
         return ""
+
+    def field_address(self) -> str:
+        """Return what the link connects to, whatever its name and the machine's state. A digest is stored."""
+        port = getattr(self, "port", None)  # `wire` resolves symbolic links, which change with each boot
+        return f"serial {port}" if isinstance(port, str) else (self.wire() or self.peer()).lower()
+
+    def field_address_of(self, name: str, device: Device) -> str:
+        """Return the address of one of the link's devices, which may depend on the device's name."""
+        return device.field_address().replace("{device}", name)
 
     def lacks(self) -> tuple[str, str] | None:
         """Return (found, expected) texts if a dependency of this link is not installed.
@@ -348,8 +358,16 @@ class Device(Model):
             )
 
     def field_address(self) -> str:
-        """Return what tells this device from the others on its link, whatever its name. The text is stored."""
+        """Return what tells this device from others on its link, whatever its name. The text is stored."""
         return self.station()
+
+    def field_outputs(self, tag: Tag) -> Iterable[str]:
+        """Return the addresses on the link that commands for a tag write to. The texts are stored.
+
+        An address that ends in ` bit N` is a part of the address without that ending.
+        """
+        address = tag.field_address()
+        return (f"{self.field_address()} {address}",) if address else ()
 
     def station(self) -> str:
         """Return the device's number on its link (`{unit}` in topics) as text, or an empty string if it has

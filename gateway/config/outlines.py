@@ -17,7 +17,7 @@ def outline_of(site: Site, devices: Iterable[str] | None = None) -> Outline:
     names = site.devices if devices is None else [name for name in devices if name in site.devices]
     return Outline(
         links=tuple([_link(site, spec) for spec in site.links.values()]),
-        devices={name: _device(site.devices[name]) for name in names},
+        devices={name: _device(site, site.devices[name]) for name in names},
     )
 
 
@@ -26,15 +26,15 @@ def _link(site: Site, spec: LinkSpec) -> Entry:
     uid = model.uid if isinstance(model, ServerLink) else None
     if device is not None and device.model.host is not None:  # an implicit link is renamed with its device
         uid = device.model.uid
-    address = model.wire() or model.peer()  # stored as a digest, because a URL may contain a secret
+    address = model.field_address()  # stored as a digest, because a URL may contain a secret
     digest = hashlib.sha256(f"{spec.driver} {spec.is_server} {address}".encode()).hexdigest()[:16]
     return Entry(spec.name, uid or "", address and digest)
 
 
-def _device(spec: DeviceSpec) -> DeviceOutline:
-    return DeviceOutline(
-        spec.uids.device, spec.link, spec.model.field_address(), per_template(spec.tags, _tags)
-    )
+def _device(site: Site, spec: DeviceSpec) -> DeviceOutline:
+    link = site.links.get(spec.link)
+    station = "" if link is None else link.model.field_address_of(spec.name, spec.model)
+    return DeviceOutline(spec.uids.device, spec.link, station, per_template(spec.tags, _tags))
 
 
 def _tags(specs: Mapping[str, TagSpec]) -> dict[str, TagOutline]:

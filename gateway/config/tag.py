@@ -277,7 +277,7 @@ class Tag(Model):
     def field_address(self) -> str:
         """Return what the tag reads or writes in its device, whatever its name, or "". The text is stored."""
         at = getattr(self, "at", None)
-        return "" if at is None else str(at)
+        return self.place() or (str(at) if isinstance(at, str | int) else "")
 
     def point_type(self) -> ValueType:
         """Return the type of the value after `expr`, as it is published and exposed."""

@@ -36,6 +36,17 @@ class NodeAddress(NamedTuple):
     def __str__(self) -> str:
         return self.text
 
+    def canonical(self) -> str:
+        """Return a text that is equal for all spellings of the address."""
+        if self.path:
+            return path_text(self.path)
+        namespace = f"ns={self.namespace}" if self.uri is None else f"nsu={self.uri}"
+        identifier = self.identifier
+        if isinstance(identifier, bytes):
+            return f"{namespace};b={base64.b64encode(identifier).decode()}"
+        kind = "s" if isinstance(identifier, str) else "i" if isinstance(identifier, int) else "g"
+        return f"{namespace};{kind}={identifier}"
+
 
 def parse_address(text: str) -> NodeAddress:
     """Parse a NodeId or browse path.

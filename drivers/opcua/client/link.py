@@ -207,6 +207,13 @@ class OpcUaDevice(Device):
                     ("match", index), f"{format_value(text)}: {error}", "a path such as /Press*/Temperature"
                 )
 
+    def field_address(self) -> str:
+        return "" if self.root is None else self.root.canonical()
+
+    def field_outputs(self, tag: Tag) -> Iterable[str]:
+        address = tag.field_address()
+        return (self.field_address() + address if address.startswith("/") else address,)
+
 
 class OpcUaTag(Tag):
     """A tag that represents a variable, a method or the events of an object on the server."""
@@ -258,6 +265,12 @@ class OpcUaTag(Tag):
 
     def address(self) -> str:
         return str(self.at)
+
+    def field_address(self) -> str:
+        text = self.at.canonical()
+        if self.call is not None:
+            return f"{text} call {self.call}"
+        return f"{text} events" if self.events else text
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Self, cast
 
 from pydantic import Field, PlainValidator, WithJsonSchema
@@ -150,6 +150,9 @@ class MessageTag(Tag):
     def address(self) -> str:
         return self.at
 
+    def field_address(self) -> str:
+        return format_path(self.steps) or "$"
+
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.scale is not None and self.type not in {"float", "int"}:
@@ -172,3 +175,12 @@ def message_problems(
         elif not is_plain and has_paths and not tag.at and tag.type != "structure":
             expected = f"the path of its field, such as at: {spec.name}"
             yield Problem(spec.path, "a tag without at, for messages with fields", expected)
+
+
+def format_where(where: Mapping[str, object]) -> list[str]:
+    """Return the conditions of a device's `where` as texts that do not depend on spelling or order."""
+    return sorted(
+        f"{format_path(parse_path(path))}={value}"
+        for path, values in where.items()
+        for value in (values if isinstance(values, list | tuple) else [values])
+    )

@@ -124,6 +124,9 @@ class BrokerLink(Link):
     def peer(self) -> str:
         return str(self.url.address)
 
+    def field_address(self) -> str:
+        return self.peer().lower()
+
     def files(self) -> tuple[str, ...]:
         return (*certificate_files(self), *([self.password_file] if self.password_file else []))
 
