@@ -20,7 +20,9 @@ from gateway.config.device_texts import LazyMapping
 from gateway.config.discovered_tags import child_mapping, discovered_tags_path
 from gateway.config.draft import DraftTag, tag_lines
 from gateway.config.faults import Collector, validate
+from gateway.config.identities import device_identity
 from gateway.config.kinds import Kinds
+from gateway.config.model import UID, takes_uid, uid_of
 from gateway.config.models import Device
 from gateway.config.reader import read
 from gateway.config.scalars import format_value
@@ -98,9 +100,9 @@ def stored_key(pattern: str) -> str:
     return f"{DEVICES}/{pattern}"
 
 
-def stored_path(state: Path, pattern: str) -> Path:
-    """Return the path of the file with a pattern's devices."""
-    return discovered_tags_path(state, stored_key(pattern))
+def stored_path(state: Path, identity: str) -> Path:
+    """Return the path of the file with the devices of the pattern that has this identity."""
+    return discovered_tags_path(state, stored_key(identity))
 
 
 def parse_stored(data: bytes) -> StoredDevices:
@@ -121,7 +123,7 @@ def describe_patterns(site: Site, state: Path) -> Iterator[str]:
         assert isinstance(pattern.model, DiscoveringDevice)
         count = sum(device.pattern == name for device in site.devices.values())
         limit = format_count(pattern.model.max_devices, "device")
-        where = f", stored in {stored_path(state, name)}" if count else " so far"
+        where = f", stored in {stored_path(state, pattern.uids.device or name)}" if count else " so far"
         yield f"{name}: {count} of at most {limit} discovered{where}"
 
 
@@ -134,6 +136,7 @@ class DevicePatterns:
         self._kinds: Final = kinds
         self._sources: Final = sources
         self._errors: Final = errors
+        self._identities: Final[set[str]] = set()  # of all devices so far
         self.names: Final[set[str]] = set()
         self.origins: Final[dict[str, str]] = {}  # the pattern of each discovered device
 
@@ -157,6 +160,8 @@ class DevicePatterns:
                 elif model is not None:
                     configured.append(model)
         self.names.update(name for name, _, _ in patterns)
+        if patterns:
+            self._identities.update(device_identity(root, self._kinds, str(name)) for name in devices.items)
         for name, node, model in patterns:
             self._errors.device_prefixes.add(model.name_prefix(name))
             self._add_devices(name, node, model, devices, configured)
@@ -181,9 +186,10 @@ class DevicePatterns:
         known: list[DiscoveringDevice],
     ) -> None:
         """Add one pattern's devices to `devices`, except those in `known`, and add their models to that."""
-        stored = self._read(pattern, devices.places[pattern])
+        stored = self._read(pattern, uid_of(model) or pattern, devices.places[pattern])
+        own_keys = (UID,) if takes_uid(type(model)) else ()  # neither inherited nor part of the address
+        node = without(node, *own_keys)
         if stored.items and isinstance(tags := node.items.get("tags"), LazyMapping):
-            node = without(node)
             node.items["tags"] = without(tags)  # `DeviceCache` assumes that a lazy device is unchanged
         identities: dict[tuple[str, ...], set[str]] = {}  # of the link's devices, by the identifying keys
         for name, entry in stored.items.items():
@@ -191,6 +197,7 @@ class DevicePatterns:
             if not isinstance(name, str) or not is_name(name):
                 self._errors.leave_out((position, f"{format_value(name)} as a device's name", NAME_EXPECTED))
                 continue
+            uid = str((own_keys and isinstance(keys, dict) and keys.pop(UID, None)) or name)
             if not isinstance(entry, Mapping) or not model.accepts(keys):
                 problem = f"device {name}, which {pattern} does not cover and which is skipped"
                 self._errors.warn(
@@ -203,20 +210,22 @@ class DevicePatterns:
             device = model.model_copy(update=keys)
             if (identity := _identity(device, fields)) in identities[fields]:
                 continue  # a configured device, or another pattern's, takes its place
-            if name in devices.items:
-                problem = f"the name {name}, which another device has"
+            if name in devices.items or uid in self._identities:
+                taken = f"name {name}" if name in devices.items else f"identity {uid}"
+                problem = f"the {taken}, which another device has"
                 self._errors.leave_out((position, problem, "a unique name: it gets one when it sends again"))
                 continue
             identities[fields].add(identity)
+            self._identities.add(uid)
             known.append(device)
             devices.put(name, position, merge_nodes(node, entry))
             self.origins[name] = pattern
 
-    def _read(self, pattern: str, position: FilePosition) -> Mapping:
+    def _read(self, pattern: str, identity: str, position: FilePosition) -> Mapping:
         nothing = Mapping(position)
         if self._state is None:
             return nothing
-        path = stored_path(self._state, pattern)
+        path = stored_path(self._state, identity)
         data = self._kinds.tried.get(stored_key(pattern))
         if data is None:
             try:

@@ -23,7 +23,7 @@ from gateway.config.kinds import Kinds
 from gateway.config.links import DeviceLink, Links, has_file_fields, resolve_file_paths
 from gateway.config.maps import Maps, unknown_template
 from gateway.config.mistakes import instead_of_interval
-from gateway.config.model import uid_of
+from gateway.config.model import UID, uid_of
 from gateway.config.models import Device
 from gateway.config.repeat import array_fault, expand_tags
 from gateway.config.scalars import choice, did_you_mean, format_value
@@ -313,7 +313,8 @@ class Devices:
         if driver not in self._driver_keys:
             drivers = self._kinds.drivers
             of = drivers if driver == WITHOUT_LINK else (driver,)
-            self._driver_keys[driver] = frozenset().union(*(keys_of(drivers[name].tag) for name in of))
+            keys = frozenset[str]().union(*(keys_of(drivers[name].tag) for name in of))
+            self._driver_keys[driver] = keys - {UID} if driver == WITHOUT_LINK else keys
         return self._driver_keys[driver]
 
     def _attributes_of(self, model: Device, link: str, template: str | None) -> dict[str, str]:

@@ -8,7 +8,6 @@ settings to them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from collections.abc import Mapping as MappingOf
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,6 +15,8 @@ import msgspec
 
 from gateway.config.draft import DraftTag, tag_lines
 from gateway.config.faults import Collector
+from gateway.config.identities import device_identity
+from gateway.config.kinds import Kinds
 from gateway.config.reader import read
 from gateway.config.scalars import did_you_mean
 from gateway.config.site import DeviceSpec
@@ -79,9 +80,9 @@ def free_name(preferred: str, used_names: Iterable[str]) -> str:
     return name
 
 
-def discovered_tags_path(directory: Path, device: str) -> Path:
+def discovered_tags_path(directory: Path, identity: str) -> Path:
     """Return the path of a device's discovered tags file in the state directory `directory`."""
-    return directory / DIRECTORY / f"{device}.yaml"
+    return directory / DIRECTORY / f"{identity}.yaml"
 
 
 def parse_discovered(data: bytes) -> DeviceDiscovery:
@@ -103,13 +104,10 @@ def _valid_entries(tags: object) -> TagKeys:
 class DiscoveredTags:
     """The discovered tags of all devices in a configuration."""
 
-    def __init__(self, state: Path | None, tried: MappingOf[str, bytes], sources: Sources) -> None:
-        """`state` is the gateway's state directory.
-
-        `tried` maps devices to file contents that are not yet saved.
-        """
+    def __init__(self, state: Path | None, kinds: Kinds, sources: Sources) -> None:
+        """`state` is the gateway's state directory."""
         self._state: Final = state
-        self._unsaved: Final = tried
+        self._kinds: Final = kinds
         self._sources: Final = sources
         self.names: Final[dict[str, frozenset[str]]] = {}  # names of discovered tags, by device
         self.addresses: Final[dict[str, frozenset[str]]] = {}  # their `at`, including omitted ones
@@ -128,7 +126,8 @@ class DiscoveredTags:
             template = child_mapping(templates, None if use is None else to_python(use))
             if _discovers_tags(node) or _discovers_tags(template):
                 errors.discovering_devices.add(name)
-                discovered = self._read(name, devices.places[name], errors)
+                identity = device_identity(root, self._kinds, name)
+                discovered = self._read(name, identity, devices.places[name], errors)
                 if discovered is None:
                     self.awaited[name] = devices.places[name]
                 tags_node = node.items.get(TAGS)
@@ -142,13 +141,13 @@ class DiscoveredTags:
                         self._merge_tags(name, discovered, configured, child_mapping(template, TAGS), errors),
                     )
 
-    def _read(self, device: str, position: FilePosition, errors: Collector) -> Mapping | None:
+    def _read(self, device: str, identity: str, position: FilePosition, errors: Collector) -> Mapping | None:
         """Read a device's discovered tags, or return None if none have been stored or
         the file is unreadable.
         """
         assert self._state is not None
-        path = discovered_tags_path(self._state, device)
-        data = self._unsaved.get(device)
+        path = discovered_tags_path(self._state, identity)
+        data = self._kinds.tried.get(device)
         if data is None:
             if not self._sources.matches(path.parent, path.name):
                 return None

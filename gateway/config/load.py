@@ -26,6 +26,7 @@ from gateway.config.discovered_tags import DiscoveredTags
 from gateway.config.exposures import Exposures
 from gateway.config.faults import Collector
 from gateway.config.files import MAIN_FILE, main_file, read_files
+from gateway.config.identities import check_devices, check_receivers, check_rules
 from gateway.config.journal import JournalSection
 from gateway.config.kinds import Kinds
 from gateway.config.left_out import leave_out_calculated, leave_out_undiscovered
@@ -104,7 +105,7 @@ def check(path: Path, kinds: Kinds, *, before: Site | None = None) -> Report:
     state = None if kinds.state is None else kinds.state(file.parent)
     patterns = DevicePatterns(state, kinds, sources, collector)
     patterns.add_to(root)
-    discovered = DiscoveredTags(state, kinds.tried, sources)
+    discovered = DiscoveredTags(state, kinds, sources)
     discovered.add_to(root, collector)
     site = _assemble(file, root, kinds, maps, discovered, patterns, collector, sources, before)
     errors = _errors(collector, sources, kinds)
@@ -180,6 +181,9 @@ def _assemble(
         faults=collector,
     )
     publish = rules.publish(root.items.get("publish"))
+    check_devices({**specs, **devices.pattern_specs}, root, devices.effective, collector)
+    check_receivers(uplink_specs.values(), links.specs.values(), collector)
+    check_rules(publish, collector)
     http_callers = (
         {} if http is None else callers(http.commands, root.items.get("http"), rules.selection, collector)
     )

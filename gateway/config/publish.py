@@ -292,6 +292,17 @@ class Publish(Model):
     )
 
     @property
+    def default_identity(self) -> str:
+        """The rule's identity without `uid`. This text is stored."""
+        filters = "".join(f" {name}={','.join(patterns)}" for name, patterns in sorted(self.where.items()))
+        return f"{self.topic or self.table} {','.join(self.match)}{filters}"
+
+    @property
+    def identity(self) -> str:
+        """The rule's identity on its uplink."""
+        return self.uid or self.default_identity
+
+    @property
     def identifies_device(self) -> bool:
         """Whether each message identifies its device, so that devices may share a topic."""
         if self.format == "influx":

@@ -11,7 +11,7 @@ from typing import Final
 
 from gateway.config.faults import Collector, locate, missing_key, validate
 from gateway.config.journal import HistorySection
-from gateway.config.model import PLACEHOLDERS
+from gateway.config.model import PLACEHOLDERS, UID
 from gateway.config.models import Commands
 from gateway.config.publish import Publish
 from gateway.config.scalars import choice, format_choices
@@ -170,6 +170,7 @@ class Rules:
             self._add_error(node, ("uplink",), problem, "an uplink such as mqtt")
             return False
         written = model.model_fields_set & set(node.items if isinstance(node, Mapping) else ())
+        written.discard(UID)  # the gateway's own key, with any uplink
         if uplink is None or keys is None:
             if uplink is not None and "table" in written:
                 problem = f"table with an uplink of kind {uplink.kind}"

@@ -10,7 +10,7 @@ from typing import Annotated, ClassVar, Final
 from pydantic import Field
 
 from gateway.config.form_hints import FormHints
-from gateway.config.model import Name
+from gateway.config.model import UID, Name, takes_uid
 from gateway.config.models import Device
 from gateway.config.tag import Tag
 from gateway.config.tree import Mapping, Node, without
@@ -152,8 +152,9 @@ _DRIVER_ONLY_DEFAULTS: Final = frozenset({"scan", "write"})
 
 
 def keys_of(model: type[Tag]) -> frozenset[str]:
-    """Return the YAML keys that a tag model accepts."""
-    return frozenset(field.alias or name for name, field in model.model_fields.items())
+    """Return the YAML keys that a tag model accepts, without the `uid` that is its identity."""
+    keys = frozenset(field.alias or name for name, field in model.model_fields.items())
+    return keys - {UID} if takes_uid(model) else keys
 
 
 VIRTUAL_KEYS: Final = keys_of(VirtualTag)

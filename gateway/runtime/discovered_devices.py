@@ -95,12 +95,13 @@ class DiscoveredDevicesWriter:
             raise DiscoveryDeferredError("the configuration on disk has changed: reload the gateway")
         model = site.device_patterns[pattern].model
         assert isinstance(model, DiscoveringDevice)
-        path = stored_path(self._state, pattern)
+        path = stored_path(self._state, site.device_patterns[pattern].uids.device or pattern)
         stored = parse_stored(path.read_bytes() if path.exists() else b"")
         identities = {repr(device.keys) for device in devices}
         # a stored device is discovered again if a configured device has taken its name
         stored = {name: keys for name, keys in stored.items() if repr(keys) not in identities}
         taken = {*site.devices, *site.device_patterns, *stored}
+        taken.update(spec.uids.device for spec in (*site.devices.values(), *site.device_patterns.values()))
         new: StoredDevices = {}
         for device in devices:
             name = device_name(model.name_prefix(pattern), device.label, taken)

@@ -40,11 +40,12 @@ class DiscoveredTagsWriter:
         is_as_loaded: Callable[[], bool],
         try_out: Callable[[Mapping[str, bytes]], object],
         reload: Callable[[], None],
+        identity_of: Callable[[str], str] = str,
     ) -> None:
         """`is_as_loaded()` returns whether the configuration on disk is the running one.
 
         `try_out(files)` raises `ConfigError` if the configuration would be invalid with these files. Both are
-        called in the worker thread.
+        called in the worker thread, as is `identity_of(device)`.
         """
         self._state: Final = state
         self._filesystem: Final = filesystem
@@ -54,6 +55,7 @@ class DiscoveredTagsWriter:
         self._is_as_loaded: Final = is_as_loaded
         self._validate: Final = try_out
         self._reload: Final = reload
+        self._identity_of: Final = identity_of
         self._waiting: Final[dict[str, Tags]] = {}  # tags not yet saved, by device
         self._times_ns: Final[dict[str, deque[int]]] = {}
         self._write_lock: Final = asyncio.Lock()
@@ -92,7 +94,7 @@ class DiscoveredTagsWriter:
 
         Return their count as text for the log, or "" if nothing was written.
         """
-        path = discovered_tags_path(self._state, device)
+        path = discovered_tags_path(self._state, self._identity_of(device))
         before = path.read_bytes() if path.exists() else b""
         discovered = parse_discovered(before).updated(tags)
         data = discovered.text(device)

@@ -196,7 +196,13 @@ class DraftEditor:
     ) -> Proposal:
         files, before = self.drafts.files(), self.drafts.open(caller.name)
         workspace = self.drafts.workspace(before)
-        edit = apply_operations(workspace, operations(workspace), files.texts.placeholder)
+        on_disk = msgspec.structs.replace(before, changes={}, conflicts=())
+        edit = apply_operations(
+            workspace,
+            operations(workspace),
+            files.texts.placeholder,
+            saved=lambda: self.drafts.shared_workspace(on_disk) if before.changes else workspace,
+        )
         changes = {
             name: data
             for name, data in {**before.changes, **edit.files}.items()

@@ -137,6 +137,17 @@ def value_of(node: Node) -> Any:
     return [value_of(entry.value) for entry in entries]
 
 
+def written_value(entry: Entry) -> Any:
+    """Return the value that an entry had before any change, or None for a new entry."""
+    node = entry.written
+    if not isinstance(node, Collection):
+        return None if node is None else node.value
+    entries = [child for child in node.entries if child.written is not None]
+    if node.is_mapping:
+        return {child.first_key: written_value(child) for child in entries}
+    return [written_value(child) for child in entries]
+
+
 def is_same(first: Any, second: Any) -> bool:
     """Return whether two values are equal. Unlike `==`, this distinguishes true from 1, and accepts NaN."""
     if isinstance(first, dict) and isinstance(second, dict):

@@ -14,6 +14,7 @@ from gateway.config.editing.style import WITH_TAGS, is_tags
 from gateway.config.editing.values import FormValues, version_of
 from gateway.config.editing.workspace import Workspace
 from gateway.config.features import HOST_NAMED
+from gateway.config.identities import driver_of
 from gateway.config.tag_tables import TagTable
 from gateway.config.tree import FilePosition, Key, Mapping, Node, Scalar, Sequence, to_python, without
 
@@ -97,13 +98,7 @@ class Entries:
 
     def driver_of(self, device: Key) -> str:
         """Return the driver of a device, or an empty string if it has no link."""
-        workspace = self._workspace
-        for owner in (("devices", device), ("templates", self._text(("devices", device, "use")))):
-            if link := self._text((*owner, "link")):
-                return self._text(("links", link, "driver"))
-            if workspace.node_at((*owner, "host")) is not None:
-                return workspace.kinds.implicit_driver
-        return ""
+        return driver_of(self._text, self._workspace.kinds, device)
 
     def _has_word(self, path: Path, key: Key, node: Node | None, word: str, *, is_tag: bool) -> bool:
         if node is None or _is_paged((*path, key)):

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from gateway.config.editing.document import EditError
 from gateway.config.editing.short_forms import Settings, merged
 from gateway.config.editing.workspace import Workspace
-from gateway.config.repeat import NUMBER
+from gateway.config.repeat import COUNT_MAX, NUMBER
 from gateway.config.tree import Key, Mapping, to_python
 
 
@@ -26,6 +26,14 @@ def array_of(name: Key, keys: Iterable[Key]) -> Key | None:
         ):
             return key
     return None
+
+
+def member_numbers(repeat: object) -> list[str]:
+    """Return the values of `{n}` for the value of a tag's `repeat`, or none if it is invalid."""
+    first, count = (repeat.get("first", 1), repeat.get("count")) if isinstance(repeat, dict) else (None, None)
+    if not isinstance(first, int) or not isinstance(count, int):
+        return []
+    return list(map(str, range(first, first + min(count, COUNT_MAX))))
 
 
 def inherited_settings(workspace: Workspace, template: object, defaults: object, name: Key) -> Settings:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
+from functools import cache
 from typing import Any, ClassVar, Final, Literal
 
 import msgspec
@@ -22,8 +23,10 @@ from gateway.config.editing.document import (
 )
 from gateway.config.editing.inherited import array_of, inherited_settings, inherited_tag
 from gateway.config.editing.references import NameChanges, update_references
+from gateway.config.editing.rule_uids import RuleIdentities
 from gateway.config.editing.short_forms import merged, override_for, replacement, updated, with_value
 from gateway.config.editing.style import WITH_TAGS, format_inline, format_scalar, is_tags
+from gateway.config.editing.uids import Saved, keep_identities
 from gateway.config.editing.values import FormValues, version_of
 from gateway.config.editing.workspace import Workspace
 from gateway.config.features import HOST_NAMED
@@ -62,11 +65,16 @@ class EditResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def apply_operations(
-    workspace: Workspace, operations: Sequence[Operation], placeholder: Callable[[str], str] = str
+    workspace: Workspace,
+    operations: Sequence[Operation],
+    placeholder: Callable[[str], str] = str,
+    *,
+    saved: Saved | None = None,
 ) -> EditResult:
     """Apply operations in order, and return the edited files. Raises `EditError`.
 
-    Each file is parsed and written once. For `placeholder`, see `FormValues`.
+    Each file is parsed and written once. For `placeholder`, see `FormValues`. Entries keep their identity;
+    `saved` is needed if the workspace is a draft.
     """
 
     def texts() -> list[bytes]:
@@ -81,7 +89,13 @@ def apply_operations(
             error.path = error.path or operation.path
             raise
     names = editor.name_changes()
+    saved = cache(saved or (lambda: workspace))
+    has_rules = names.names or any(operation.path[0] in {"publish", "uplinks"} for operation in operations)
+    rules = RuleIdentities(workspace, names, saved) if has_rules else None
     update_references(workspace, names)
+    keep_identities(workspace, saved)
+    if rules is not None:
+        rules.write()
     return EditResult(files=workspace.edited_files(), paths=paths, names=names)
 
 

@@ -9,10 +9,10 @@ from typing import Final, NamedTuple
 
 from gateway.config import tree
 from gateway.config.editing.document import Path
-from gateway.config.editing.inherited import template_tags
+from gateway.config.editing.inherited import member_numbers, template_tags
 from gateway.config.editing.style import is_tags
 from gateway.config.editing.workspace import Workspace
-from gateway.config.repeat import COUNT_MAX, NUMBER
+from gateway.config.repeat import NUMBER
 from gateway.core.pattern import EXCLUDE, Where
 
 
@@ -213,10 +213,6 @@ class Selections:
                 yield f"{device}/{str(key).replace(NUMBER, number)}", new
 
 
-def _member_numbers(tag: tree.Node) -> Iterator[str]:
-    """Yield the values of `{n}` of an array, or none if it is invalid."""
+def _member_numbers(tag: tree.Node) -> list[str]:
     node = tag.items.get("repeat") if isinstance(tag, tree.Mapping) else None
-    repeat = tree.to_python(node) if isinstance(node, tree.Mapping) else {}
-    first, count = repeat.get("first", 1), repeat.get("count")
-    if isinstance(first, int) and isinstance(count, int):
-        yield from map(str, range(first, first + min(count, COUNT_MAX)))
+    return [] if node is None else member_numbers(tree.to_python(node))

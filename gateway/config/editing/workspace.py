@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 from collections.abc import Callable, Iterator
 from collections.abc import Mapping as MappingOf
+from functools import cached_property
 from pathlib import Path as FilePath
-from typing import Final
+from typing import Any, Final
 
-from gateway.config.editing.document import Collection, Document, EditError, Entry, Path
+from gateway.config.editing.document import Collection, Document, EditError, Entry, Path, value_of
 from gateway.config.editing.splices import edited_text
 from gateway.config.faults import Collector
 from gateway.config.feature_sections import top_level_keys
@@ -17,7 +19,7 @@ from gateway.config.files import read_files
 from gateway.config.kinds import Kinds
 from gateway.config.maps import Maps
 from gateway.config.sources import Sources
-from gateway.config.tree import Key, Mapping, Node, Sequence, walk
+from gateway.config.tree import Key, Mapping, Node, Sequence, to_python, walk
 from gateway.core.errors import ConfigError
 
 _BOM: Final = b"\xef\xbb\xbf"
@@ -133,6 +135,39 @@ class Workspace:
                 if data != before:
                     files[name] = data
         return files
+
+    @cached_property
+    def digest(self) -> bytes:
+        """A digest of the files before any operation."""
+        return hashlib.sha256(b"\0".join(self.contents.values())).digest()
+
+    # Named entries after the operations so far. No further file is parsed for them.
+
+    def open_entries(self, section: Key) -> list[Entry]:
+        """Return the entries of a section in the files that have been opened for editing."""
+        return [entry for document in self._documents.values() for entry in self._children(document, section)]
+
+    def names(self, section: Key) -> list[Key]:
+        """Return the names of all entries of a section."""
+        node = self.root.items.get(section)
+        places = node.places if isinstance(node, Mapping) else {}
+        names = [name for name, place in places.items() if self.name_of(place.file) not in self._documents]
+        return [*names, *(entry.key for entry in self.open_entries(section))]
+
+    def value_at(self, path: Path) -> Any:
+        """Return the value of a named entry or of one of its keys, or None."""
+        for document in self._documents.values():
+            entry = document.root.find(path[0])
+            for key in path[1:]:
+                entry = entry.value.find(key) if entry and isinstance(entry.value, Collection) else None
+            if entry is not None:
+                return value_of(entry.value)
+        node = self.node_at(path)
+        return None if node is None or self.name_of(node.place.file) in self._documents else to_python(node)
+
+    def text_at(self, path: Path) -> str:
+        """Like `value_at`, but return an empty string unless the value is text."""
+        return value if isinstance(value := self.value_at(path), str) else ""
 
     # Finding the file of a path
 
