@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -14,12 +14,20 @@ Key: TypeAlias = tuple[int, int, int]
 """The sort key (epoch, seq, row), which gives the recording order independently of any clock."""
 
 
+EPOCHS_SPARE: Final = 1_000_000
+"""A restored journal continues this far above the highest epoch that the original can have reached.
+
+This many starts since the backup are covered even if a clock is wrong.
+"""
+
+
 class GapReason(enum.Enum):
     """The reason why the history has no data for a period."""
 
     OFF = "the gateway was not running"
     DAMAGED = "records on the disk are damaged"
     STEPPED = "the gateway's clock was set"
+    RESTORED = "a backup was restored, which ends before this time"
 
 
 class Sample(msgspec.Struct, frozen=True, kw_only=True, gc=False):

@@ -31,6 +31,7 @@ STAGED: Final = ".restoring"  # suffix of files staged by a restore
 REPLACED_SUFFIX: Final = ".before-"  # suffix, followed by a timestamp, of files that a restore replaced
 AUDIT_RESERVE: Final = "audit-reserve"  # reserved space for the document audit on a full disk
 JOURNAL: Final = "journal"
+FIRST_EPOCH: Final = "first-epoch"  # in the journal directory: tells a restore that the journal began anew
 RENAMED_UPLINKS: Final = "renamed-uplinks"  # maps renamed rules to the rules whose backlog they inherit
 PUBLISH_RULES: Final = "publish-rules"  # settings with which the backlog of a removed rule is delivered
 BACKLOG_AT_STOP: Final = "backlog-at-stop"  # backlog of each journal directory at shutdown

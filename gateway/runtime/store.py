@@ -23,9 +23,10 @@ from gateway.core.service import HEALTHY, Part, ServiceHealth
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.block import Compression
 from gateway.disk.filesystem import File
+from gateway.disk.number import NumberFile
 from gateway.disk.ownerless import Ownerless
 from gateway.disk.record import Position
-from gateway.disk.state_directory import LOCK, OWNERLESS
+from gateway.disk.state_directory import FIRST_EPOCH, LOCK, OWNERLESS
 from gateway.disk.writer import State
 from gateway.disk.written_formats import is_on_probation
 from gateway.pipeline.flow.receipts import joint_receipt
@@ -148,8 +149,18 @@ class Store(Part):
         self.ownerless.open()
         self.journal.register(layouts)
         recovery = self.journal.open()
+        self._record_first_epoch()
         for message in recovery.messages:
             _log.warning("recovered", extra={"found": message})
+
+    def _record_first_epoch(self) -> None:
+        if not self.journal.is_new:
+            return
+        path = self.directory / FIRST_EPOCH
+        try:
+            NumberFile(path, filesystem=self.filesystem).write(self.epoch)
+        except OSError as error:
+            raise StorageError(f"{path}: {describe_os_error(error, 'write')}") from error
 
     def _lock_state(self) -> None:
         """Lock the state directory against other gateways and restores, even if the journal is stored

@@ -20,15 +20,16 @@ def audited(state: Path, action: str, target: str) -> Iterator[None]:
 
     If the record cannot be written, the change is not made.
     """
-    _write(state, action, target)
+    write_audit(state, action, target)
     try:
         yield
     except GatewayError as error:
-        _write(state, action, target, why_not=str(error))
+        write_audit(state, action, target, why_not=str(error))
         raise
 
 
-def _write(state: Path, action: str, target: str, why_not: str = "") -> None:
+def write_audit(state: Path, action: str, target: str, why_not: str = "") -> None:
+    """Append one record to the audit log. Raises `GatewayError`."""
     from gateway.disk.audit.access import TERMINAL, AccessAudit, AccessRecord
     from gateway.disk.filesystem import RealFileSystem
     from gateway.pipeline.translate.payload import rfc3339

@@ -76,7 +76,7 @@ def test_backup_is_downloaded_inspected_and_restored_in_browser(
     assert status["site"] == "hall"
     assert status["epoch"] > epoch
     page.wait_for_selector("body:not(.not-live)")
-    page.locator("#result", has_text="Restored: gw1 has been restored").wait_for()
+    page.locator("#result", has_text="Restored: the configuration of gw1 has been restored").wait_for()
     [restored] = [job for job in anna.request("GET", "jobs")["jobs"] if job["what"] == "restore"]
     assert (restored["state"], restored["by"]) == ("done", "anna")
     assert not list(console.gateway.state.rglob("uploaded.backup"))  # the upload is deleted after use

@@ -28,7 +28,7 @@ async def last_stop(history: PastValues, started_ns: int) -> int | None:
     Raises HistoryError or TimeoutError.
     """
     rows = await _rows(history, from_ns=started_ns - JUST_STARTED_NS, to_ns=started_ns, devices=frozenset())
-    offs = [row for row in rows if isinstance(row, Gap) and row.why is GapReason.OFF]
+    offs = [row for row in rows if isinstance(row, Gap) and row.why in {GapReason.OFF, GapReason.RESTORED}]
     return min(offs[-1].from_ns, offs[-1].to_ns) if offs else None
 
 

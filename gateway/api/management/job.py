@@ -26,9 +26,9 @@ class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
     size: int
     missing: tuple[str, ...]  # secrets that the backup does not contain
     lacks_documents: bool
-    warnings: tuple[
-        str, ...
-    ] = ()  # warnings about access that a restore would re-enable, and about missing fleet data
+    warnings: tuple[str, ...] = ()  # about access that a restore would re-enable, and missing fleet data
+    kept: tuple[str, ...] = ()  # this gateway's operating data that a full restore leaves as it is
+    set_aside: tuple[str, ...] = ()  # what a full restore replaces
 
 
 class JobView(msgspec.Struct, frozen=True, kw_only=True):

@@ -65,6 +65,7 @@ class RestoreBody(msgspec.Struct, frozen=True, kw_only=True):
 
     gateway: str = ""
     passphrase: str = ""
+    configuration_only: bool = False
 
 
 class ResetBody(msgspec.Struct, frozen=True, kw_only=True):
@@ -221,7 +222,14 @@ class Backups:
             description = f"{job.backup.gateway}, created at {rfc3339(job.backup.created_ms * 1_000_000)}"
             await self._log.change(caller, "restore", description)
             upload = str(self._jobs.directory / UPLOAD)
-            restore_request = RestoreRequest(backup=upload, by=caller.name, job=job.id, begun_ms=job.begun_ms)
+            restore_request = RestoreRequest(
+                backup=upload,
+                by=caller.name,
+                job=job.id,
+                begun_ms=job.begun_ms,
+                peer=caller.peer,
+                configuration_only=body.configuration_only,
+            )
             await self._worker.run(lambda: write_request(self._state, restore_request))
             if body.passphrase:
                 # An in-memory file that only this process and its successor can read
@@ -253,7 +261,12 @@ class Backups:
         return self._jobs.start(
             job_kind,
             caller.name,
-            [str(upload), str(folder / BACKUP_CONTENTS_FILE), str(self._state.absolute())],
+            [
+                str(upload),
+                str(folder / BACKUP_CONTENTS_FILE),
+                str(self._state.absolute()),
+                str(self._configuration.absolute()),
+            ],
             module="gateway.features.backup.contents",
             about="uploaded backup",
             folder=folder,
@@ -290,6 +303,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     peer: str = ""
     job: str = ""  # ID of the job that reports the outcome
     begun_ms: int = 0
+    configuration_only: bool = False
 
 
 def write_request(state: Path, request: RestoreRequest) -> None:

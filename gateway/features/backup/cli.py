@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from gateway.core import formatting
+from gateway.core.errors import GatewayError
+from gateway.disk.state_directory import JOURNAL
+from gateway.terminal.access_audit import write_audit
 from gateway.terminal.json_output import emit, is_json, json_option
 from gateway.terminal.locate import state_dir_of
 from gateway.terminal.parameters import config_option, configuration
@@ -86,6 +89,7 @@ def backup(
 @_STATE_OPTION
 @_PASSPHRASE_FILE
 @click.option("--force", is_flag=True, help="Replace existing files. The old files are renamed and kept.")
+@click.option("--configuration-only", is_flag=True, help="Restore only the configuration. All state is kept.")
 @click.option("--finish", "is_finish", is_flag=True, help="Only finish an interrupted restore.")
 @click.option("--no-check", is_flag=True, help="Restore even if the gateway will not start.")
 @click.option("--finish-reset", is_flag=True, help="Only finish the part of a factory reset that needs root.")
@@ -95,11 +99,15 @@ def restore_command(
     state: Path | None,
     passphrase_file: Path | None,
     force: bool,  # noqa: FBT001
+    configuration_only: bool,  # noqa: FBT001
     is_finish: bool,  # noqa: FBT001
     no_check: bool,  # noqa: FBT001
     finish_reset: bool,  # noqa: FBT001
 ) -> None:
-    """Restore the configuration and state from FILE. The gateway must be stopped."""
+    """Restore the configuration and state from FILE. The gateway must be stopped.
+
+    If there are files already, it only lists what --force would keep and set aside.
+    """
     if finish_reset:
         finish_factory_reset(config=config, state=state)
         return
@@ -110,6 +118,7 @@ def restore_command(
         force=force,
         is_finish=is_finish,
         is_checked=not no_check,
+        configuration_only=configuration_only,
         passphrase_file=passphrase_file,
     )
 
@@ -235,11 +244,14 @@ def run_restore(
     force: bool,
     is_finish: bool,
     is_checked: bool = True,
+    configuration_only: bool = False,
     passphrase_file: Path | None = None,
 ) -> None:
     """Restore a backup, or finish an interrupted restore, and print the result."""
+    from gateway.disk.gateway_user import GatewayUser
     from gateway.features.backup.archive import BackupError
-    from gateway.features.backup.restore import CannotStartError, Check, restore
+    from gateway.features.backup.restore import CannotStartError, Check, OccupiedError, restore
+    from gateway.features.backup.scope import Scope
     from gateway.features.backup.swap import finish_interrupted
 
     config_path = configuration(config)
@@ -254,13 +266,28 @@ def run_restore(
     check = Check.REPAIRABLE if is_checked else Check.NONE
     try:
         done = restore(
-            file, config=config_path, state=to_state, force=force, passphrase=passphrase, check=check
+            file,
+            config=config_path,
+            state=to_state,
+            force=force,
+            passphrase=passphrase,
+            check=check,
+            scope=Scope.CONFIGURATION if configuration_only else Scope.FULL,
         )
+    except OccupiedError as error:
+        _print_list("this restore would set aside:", error.plan.set_aside, err=True)
+        _print_list("it would keep:", error.plan.kept, err=True)
+        raise
     except CannotStartError as error:
         raise CannotStartError(
             f"{error}\nTo restore it anyway and correct it afterwards, add --no-check."
         ) from error
     _print_restored(done)
+    try:
+        with GatewayUser.from_state_dir(to_state).acting():
+            write_audit(to_state, "restored", done.description)
+    except GatewayError as error:
+        echo(f"warning: cannot write the restore to the audit log: {error.__cause__}", err=True)
 
 
 def finish_factory_reset(*, config: Path | None, state: Path | None) -> None:
@@ -295,9 +322,12 @@ def _print_restored(done: Restored) -> None:
     _print_list(
         f"restored {done.head.gateway or 'a gateway'} as of {_time(done.head.created_ns)}:", done.places
     )
+    _print_list("kept, because it is newer than the backup:", done.plan.kept)
+    _print_list("set aside:", done.plan.set_aside if done.aside else ())
     _print_list("previous files, kept until you remove them:", done.aside)
     _print_list("secrets of this machine that are not in the backup and were kept:", done.kept)
-    echo(f"the next run's epoch is {done.epoch}, higher than any used before")
+    if JOURNAL not in done.plan.untouched:
+        echo(f"the next run's epoch is {done.epoch}, higher than any used before")
     for member, path in done.head.outside.items():
         echo(
             f"{path} was outside the configuration directory: it is now in {member} there; move it back "

@@ -18,24 +18,24 @@ from gateway.core.errors import GatewayError
 from gateway.features.backup.accounts import merge_accounts
 from gateway.features.backup.missing import lacks_fleet
 from gateway.features.backup.restore import fleet_warnings, verify
+from gateway.features.backup.scope import Scope, plan_restore
 
 PROGRESS_INTERVAL_S: Final = 1.0
 
 
 def read_contents(
-    file: Path, passphrase: str, *, told: Callable[[int, int], None], state: Path | None = None
+    file: Path, passphrase: str, *, told: Callable[[int, int], None], state: Path, config: Path
 ) -> BackupContents:
     """Verify a whole backup and return a summary of its contents. Raises `BackupError`.
 
-    `told(done, size)` is a progress callback that gets the bytes read. `state` is the state directory of the
+    `told(done, size)` is a progress callback that gets the bytes read. `state` and `config` are those of the
     gateway that would be replaced.
     """
 
     warnings: list[str] = []
 
     def compare(member: str, data: bytes) -> None:
-        if state is not None:
-            warnings.extend(merge_accounts(member, data, state).warnings)
+        warnings.extend(merge_accounts(member, data, state).warnings)
 
     read = verify(file, passphrase=passphrase, told=told, on_accounts=compare)
     assert read.manifest is not None
@@ -43,6 +43,7 @@ def read_contents(
     warnings += fleet_warnings(read.manifest)
     if lacks_fleet(head):
         warnings.append("the fleet is not included, because the backup was made without secrets")
+    plan = plan_restore(head, read.manifest, config=config, state=state, scope=Scope.FULL)
     return BackupContents(
         gateway=head.gateway or "",
         version=head.version,
@@ -52,6 +53,8 @@ def read_contents(
         missing=(*head.secrets, *(key for keys in head.inline.values() for key in keys)),
         warnings=tuple(warnings),
         lacks_documents=bool(head.personal),
+        kept=plan.kept,
+        set_aside=plan.set_aside,
     )
 
 
@@ -70,14 +73,14 @@ class _Progress:
 
 
 def main() -> int:
-    """Take the arguments `FILE OUTPUT STATE` and write the summary of FILE to OUTPUT as JSON.
+    """Take the arguments `FILE OUTPUT STATE CONFIG` and write the summary of FILE to OUTPUT as JSON.
 
     The passphrase is read from stdin.
     """
-    file, output, state = map(Path, sys.argv[1:])
+    file, output, state, config = map(Path, sys.argv[1:])
     try:
         contents = read_contents(
-            file, sys.stdin.readline().rstrip("\n"), told=_Progress().report, state=state
+            file, sys.stdin.readline().rstrip("\n"), told=_Progress().report, state=state, config=config
         )
     except (GatewayError, OSError) as error:
         sys.stdout.write(str(error).replace(f"{file}: ", "") + "\n")

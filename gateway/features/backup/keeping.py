@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import ssl
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -82,19 +82,21 @@ class PreservedFiles:
         head: BackupMetadata,
         current: Inventory | None,
         *,
-        units: list[str],
+        units: Collection[str],
         is_encrypted: bool,
         secret_files: Iterable[Path],
     ) -> None:
         """Select the files to preserve.
 
         `current` is the inventory of this machine's configuration, if it is readable, and `secret_files` are
-        the secret files that it refers to. `units` is the result of `preserved_units`.
+        the secret files that it refers to. `units` are left as they are.
         """
         self.copies: Final[dict[str, Path]] = {}  # files to stage along with the backup's files, by name
         self.untouched: Final[set[Path]] = {layout.path(unit) for unit in units}
+        self.untouched.update([layout.state / JOURNAL] if JOURNAL in units else [])
         self.secrets: Final[list[Path]] = []  # the preserved secret files, for the report
         self._layout: Final = layout
+        self._units: Final = units
         self._restored_names: Final = set(layout.files.values())
         self._declared: Final = state_secrets()
         self._listed: Final = [*left_out_names(head), f"{CONFIG}/{CREDENTIALS}"]
@@ -127,6 +129,9 @@ class PreservedFiles:
 
     def _consider(self, top: str, source: Path) -> None:
         if not os.path.lexists(source):
+            return
+        if top in self._units:
+            self.untouched.add(source)
             return
         entries = dict(_entries(top, source))
         absent = {name: path for name, path in entries.items() if name not in self._restored_names}

@@ -71,7 +71,8 @@ class Layout:
         self.targets: Final[dict[str, RestoreTarget]] = {}
         for name in (*members, *self.directories):
             self.add(name)
-        if not any(top.partition("/")[0] == CONFIG for top in self.targets) or JOURNAL not in self.targets:
+        has_journal = JOURNAL in self.targets or JOURNAL in skipped
+        if not any(top.partition("/")[0] == CONFIG for top in self.targets) or not has_journal:
             raise BackupError("the backup contains no configuration or no journal: nothing was changed")
 
     def add(self, name: str) -> None:

@@ -78,7 +78,7 @@ class ReplacedConfiguration:
 
     def _is_same_gateway(self, files: Iterable[bytes]) -> bool:
         """Return whether these files belong to the gateway that made the backup."""
-        return self._is_same_machine or _gateway_name(files) == self._head.gateway
+        return self._is_same_machine or gateway_name(files) == self._head.gateway
 
     def _latest_revisions(self) -> Iterator[tuple[int, list[bytes]]]:
         """Yield the numbers and files of the latest revisions, newest first."""
@@ -109,7 +109,7 @@ def _read(paths: Iterable[Path]) -> dict[Path, bytes]:
     return files
 
 
-def _gateway_name(files: Iterable[bytes]) -> str | None:
+def gateway_name(files: Iterable[bytes]) -> str | None:
     """Return the gateway's name according to the first of these files in which it is readable."""
     values = (entry for data in files for entry in readable_values(data.decode(errors="replace")))
     return next((value for path, value in values if path == ("gateway", "name")), None)

@@ -19,17 +19,20 @@ import msgspec
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.core.errors import StorageError
+from gateway.core.formatting import first_few, rfc3339
+from gateway.core.samples import EPOCHS_SPARE
 from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.state_directory import JOURNAL, LOCK, REPLACED_SUFFIX, is_backed_up
 from gateway.features.backup.accounts import ACCOUNT_BYTES_MAX, ACCOUNT_FILES, merge_accounts
 from gateway.features.backup.archive import ArchiveReader, BackupError, BackupMetadata, Manifest
 from gateway.features.backup.encryption import is_encrypted
-from gateway.features.backup.keeping import PreservedFiles, config_entries, preserved_units
+from gateway.features.backup.keeping import PreservedFiles, config_entries
 from gateway.features.backup.layout import CONFIG, CONSOLE, Layout
 from gateway.features.backup.machine import FLEET_RECORDS, owner_ids, service_user
 from gateway.features.backup.missing import still_missing
 from gateway.features.backup.replaced_configuration import ReplacedConfiguration
 from gateway.features.backup.root_writes import make_directories
+from gateway.features.backup.scope import RestorePlan, Scope, plan_restore
 from gateway.features.backup.staging import Staging
 from gateway.features.backup.start_check import StartCheck, check_start
 from gateway.features.backup.swap import (
@@ -43,11 +46,6 @@ from gateway.features.backup.swap import (
     write_intent,
 )
 
-EPOCHS_SPARE: Final = 1_000_000
-"""The margin above the highest epoch that the original gateway can have reached.
-
-This many of its starts since the backup are covered even if this machine's clock is wrong.
-"""
 EPOCH_MAX: Final = (1 << 32) - 1  # u32 in every record
 ERRORS_SHOWN: Final = 10
 _PARTS_OF_A_STATE: Final = frozenset({JOURNAL, "audit"})
@@ -65,6 +63,17 @@ class CannotStartError(BackupError):
     """The restored gateway would not start, so nothing was changed."""
 
 
+class OccupiedError(BackupError):
+    """The restore would replace existing files, and is not forced. `plan` says what it would do."""
+
+    def __init__(self, paths: list[Path], plan: RestorePlan) -> None:
+        listed = first_few([str(path) for path in paths], 3)
+        super().__init__(
+            f"{listed}: not empty: use --force to restore anyway and keep the old files under other names"
+        )
+        self.plan: Final = plan
+
+
 class Restored(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a restore."""
 
@@ -78,6 +87,14 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...]  # about access that is granted again, and secrets that should be checked
     errors: tuple[str, ...]  # why the gateway will not start yet
     has_console_certificate: bool
+    scope: Scope
+    plan: RestorePlan
+
+    @property
+    def description(self) -> str:
+        """What was restored, for the audit log."""
+        part = "configuration of " if self.scope is Scope.CONFIGURATION else ""
+        return f"{part}{self.head.gateway or 'a gateway'}, created at {rfc3339(self.head.created_ns)}"
 
 
 def verify(
@@ -119,6 +136,7 @@ def restore(
     passphrase: str = "",
     in_place: bool = False,
     check: Check = Check.NONE,
+    scope: Scope = Scope.FULL,
     wall_ns: Callable[[], int] = time.time_ns,
 ) -> Restored:
     """Restore a backup, which needs disk space alongside the existing data.
@@ -134,19 +152,17 @@ def restore(
     reader = verify(file, passphrase=passphrase)
     head, manifest = reader.head, reader.manifest
     assert manifest is not None
-    epoch = next_epoch(head, wall_ns())
     try:
-        units = preserved_units(head, manifest, state)
+        plan = plan_restore(head, manifest, config=config, state=state, scope=scope)
+        units = plan.untouched
+        epoch = plan.epoch + 1 if JOURNAL in units else next_epoch(head, wall_ns())
         layout = Layout(head, manifest, config=config, state=state, in_place=in_place, skipped=units)
         _make_state(state, head)
         with locked(state), _journal_locked(layout):
             finish(state)  # complete an interrupted restore first
             occupied = _occupied_paths(layout)
             if occupied and not force:
-                raise BackupError(
-                    f"{', '.join(map(str, occupied))}: not empty: use --force to restore anyway and keep the "
-                    "old files under other names"
-                )
+                raise OccupiedError(occupied, plan)
             user = service_user(state)
             current = ReplacedConfiguration(layout, head, user)
             preserved = PreservedFiles(
@@ -162,7 +178,9 @@ def restore(
             staging = Staging(layout, head, manifest)
             try:
                 staging.discard()
-                staging.unpack(ArchiveReader(file, passphrase=passphrase), epoch)
+                staging.unpack(
+                    ArchiveReader(file, passphrase=passphrase), epoch, with_objects=scope is Scope.FULL
+                )
                 for name, source in sorted(preserved.copies.items()):
                     staging.keep(name, source)
                 warnings = _merge_accounts(layout, staging, user)
@@ -187,7 +205,9 @@ def restore(
         aside=tuple(swap.aside for swap in intent.swaps if swap.aside is not None),
         kept=tuple(map(str, preserved.secrets)),
         missing=missing,
-        warnings=(*warnings, *fleet_warnings(manifest)),
+        warnings=(*warnings, *(fleet_warnings(manifest) if scope is Scope.FULL else ())),
+        scope=scope,
+        plan=plan,
         errors=checked.errors,
         has_console_certificate=any(name.startswith(f"{CONSOLE}/") for name in layout.targets),
     )

@@ -8,6 +8,7 @@ import logging
 import os
 import shutil
 import time
+from contextlib import closing
 from pathlib import Path
 from typing import Final, Literal
 
@@ -21,6 +22,7 @@ from gateway.disk.state_directory import JOBS, REPLACED_SUFFIX, RESTORE_REQUEST,
 from gateway.features.backup.api import RESET, RestoreRequest
 from gateway.features.backup.as_delivered import factory_reset
 from gateway.features.backup.restore import Check, needs_in_place_restore, restore
+from gateway.features.backup.scope import Scope
 from gateway.features.backup.swap import finish_interrupted
 from gateway.pipeline.translate.payload import rfc3339
 
@@ -63,6 +65,7 @@ def restore_at_start(config: Path, state: Path) -> None:
             passphrase=_passphrase(),
             in_place=needs_in_place_restore(config),
             check=Check.STARTS,
+            scope=Scope.CONFIGURATION if request.configuration_only else Scope.FULL,
         )
     except GatewayError as error:
         _log.error("restore failed", extra={"by": request.by, "reason": str(error)})
@@ -74,10 +77,15 @@ def restore_at_start(config: Path, state: Path) -> None:
     for old_path in set(done.aside) - set(old_copies):  # the uploaded backup, which is no longer needed
         shutil.rmtree(old_path, ignore_errors=True)
     name = done.head.gateway or "the gateway"
+    name = f"the configuration of {name}" if request.configuration_only else name
     notes = [
         *(f"warning: {warning}" for warning in done.warnings),
         *(f"still missing: {item}" for item in done.missing),
     ]
+    try:
+        _audit(state, request, "restored", done.description)
+    except (GatewayError, OSError) as error:
+        notes.append(f"warning: cannot write the restore to the audit log: {error}")
     if done.has_console_certificate:
         notes.append("restart the console, so that it uses the restored certificate")
     for message in notes:
@@ -118,13 +126,7 @@ def _reset(config: Path, state: Path, request: RestoreRequest) -> None:
     """Perform a factory reset, and start the new audit log with a record of who requested it."""
     try:
         errors = factory_reset(config, state)
-        now_ns = time.time_ns()
-        line = AccessRecord(
-            time=rfc3339(now_ns) or str(now_ns), by=request.by, peer=request.peer, did=RESET, whom=""
-        )
-        audit = AccessAudit(RealFileSystem(), state / "audit")
-        audit.write(line)
-        audit.close()
+        _audit(state, request, RESET)
     except (GatewayError, OSError) as error:
         errors = [str(error)]
     for message in errors:
@@ -132,6 +134,14 @@ def _reset(config: Path, state: Path, request: RestoreRequest) -> None:
             "the factory reset needs root: `gateway restore --finish-reset`", extra={"reason": message}
         )
     _log.warning("factory reset performed", extra={"by": request.by, "peer": request.peer})
+
+
+def _audit(state: Path, request: RestoreRequest, action: str, target: str = "") -> None:
+    """Write to the audit log that the gateway has from now on. Raises `StorageError`."""
+    now_ns = time.time_ns()
+    when = rfc3339(now_ns) or str(now_ns)
+    with closing(AccessAudit(RealFileSystem(), state / "audit")) as audit:
+        audit.write(AccessRecord(time=when, by=request.by, peer=request.peer, did=action, whom=target))
 
 
 def _passphrase() -> str:

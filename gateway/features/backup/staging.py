@@ -60,7 +60,7 @@ class Staging:
         for target in self._layout.targets.values():
             remove_tree(staged_path(target.path))
 
-    def unpack(self, reader: ArchiveReader, epoch: int) -> None:
+    def unpack(self, reader: ArchiveReader, epoch: int, *, with_objects: bool) -> None:
         """Stage the members of the backup, and close `reader`. `epoch` is the epoch of the next run."""
         layout, objects = self._layout, storage_dir(self._layout.state)
         try:
@@ -71,7 +71,7 @@ class Staging:
                     self._make_directory(name)
             for member in reader.members():
                 # unused until a key refers to it; otherwise garbage-collected after a day
-                if is_object(member.name):
+                if with_objects and is_object(member.name):
                     restore_object(objects, member, reader)
                 elif member.name in layout.files:
                     self._unpack_file(layout.files[member.name], member, reader)
@@ -84,7 +84,7 @@ class Staging:
             raise BackupError("the backup changed while it was read: nothing was changed")
         sync_objects(objects)
         for log in (JOURNAL, f"{JOURNAL}/{DOCUMENTS}"):
-            if layout.staging_path(log).is_dir():
+            if JOURNAL in layout.targets and layout.staging_path(log).is_dir():
                 self._write_epoch(f"{log}/epoch", epoch - 1)
 
     def read(self, name: str) -> bytes:

@@ -93,6 +93,7 @@ class Journal:
         files that records refer to, which count towards that size.
         """
         self.epoch = 0
+        self.is_new = False  # `open` found no earlier run
         self.missing_records = 0  # minimum number of once durable records that were missing at startup
         self._directory = directory
         self._filesystem = filesystem
@@ -175,7 +176,8 @@ class Journal:
             recoveries = tuple(lane.open(file_epoch) for lane in self._each_lane)
             self.missing_records = sum(loss.count for lane in recoveries for loss in lane.missing)
             log_epoch = max((lane.epoch_max for lane in self._each_lane), default=0)
-            self.epoch = max(file_epoch, log_epoch) + 1 if file_epoch or log_epoch else self._first_epoch
+            self.is_new = not (file_epoch or log_epoch)
+            self.epoch = self._first_epoch if self.is_new else max(file_epoch, log_epoch) + 1
             file.write(self.epoch)
         except OSError as error:
             hint = (

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from gateway.core.samples import Gap, GapReason
+from gateway.core.samples import EPOCHS_SPARE, Gap, GapReason
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.buckets import STEP_NS
@@ -183,7 +183,7 @@ def downtime_gaps(runs: Mapping[int, Run]) -> list[Gap]:
             key=(new.epoch, 0, 0),
             from_ns=old.last_ns,
             to_ns=max(old.last_ns, new.first_ns),
-            why=GapReason.OFF,
+            why=GapReason.RESTORED if new.epoch - old.epoch >= EPOCHS_SPARE else GapReason.OFF,
         )
         for old, new in itertools.pairwise(runs.values())
     ]

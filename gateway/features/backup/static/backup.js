@@ -3,7 +3,7 @@
 import { api, base, guard, timeText } from "./console.js";
 import { attempt, result, showResult } from "./system.js";
 
-const CHUNK_BYTES = 4 << 20;
+const CHUNK_BYTES = 1_000_000; // nginx accepts 1 MiB by default
 
 /** Fills the list with this id, and hides it if there are no lines. */
 function showList(id, lines) {
@@ -73,6 +73,8 @@ restoreForm?.addEventListener("submit", (event) => {
         + (backup.missing.length ? ` These secrets are not in the backup, and are kept if this gateway has them: ${backup.missing.join(", ")}.` : "")
         + (backup.lacks_documents ? " The backup contains no documents or patients; those on this gateway are kept." : "");
       showList("warnings", backup.warnings);
+      showList("set-aside", backup.set_aside);
+      document.getElementById("kept").textContent = backup.kept.length ? `It keeps what is newer than the backup: ${backup.kept.join("; ")}.` : "";
       showList("notes", []);
       confirmForm.hidden = false;
       showResult("");
@@ -82,11 +84,16 @@ restoreForm?.addEventListener("submit", (event) => {
   });
 });
 
+confirmForm?.addEventListener("change", () => {
+  document.getElementById("full").hidden = confirmForm.elements.scope.value !== "full";
+});
+
 confirmForm?.addEventListener("submit", (event) => {
   event.preventDefault();
   attempt(async () => {
     const job = await api("POST", "restore", {
       gateway: confirmForm.elements.gateway.value.trim(), passphrase: restoreForm.elements.passphrase.value,
+      configuration_only: confirmForm.elements.scope.value !== "full",
     });
     confirmForm.hidden = true;
     const { lines } = await waitForJob(job);

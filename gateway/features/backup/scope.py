@@ -1,0 +1,140 @@
+"""Decides which state a restore leaves as it is, and describes the state that it sets aside."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.disk import state_directory as names
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.gateway_user import GatewayUser
+from gateway.disk.number import NumberFile
+from gateway.disk.state_directory import JOURNAL
+from gateway.features.backup.archive import BackupMetadata, Manifest
+from gateway.features.backup.keeping import preserved_units
+from gateway.features.backup.layout import STATE
+from gateway.features.backup.machine import origin
+from gateway.features.backup.replaced_configuration import gateway_name, readable_files
+from gateway.pipeline.plan.kinds import kinds
+
+_OVERRIDES: Final = "interventions"
+_DELIVERY: Final = "delivery records"
+OPERATING_DATA: Final[dict[str, tuple[str, ...]]] = {
+    "undelivered values and documents, and the history": (JOURNAL,),
+    "the audit log and the used command ids": ("audit",),
+    "inhibits, blocks and substituted values": (_OVERRIDES,),
+    _DELIVERY: (
+        names.RENAMED_UPLINKS,
+        names.PUBLISH_RULES,
+        names.LOSSES,
+        names.UNSAVED_LOSSES,
+        "budgets",
+        "mqtt-sessions",
+        "sparkplug",
+    ),
+    "rejected messages": ("refused",),
+    "totals, windows and memory tags": ("counters", "spans", "tallies", "memory"),
+    "alarms and their notifications": ("alarms", "notifications"),
+    "patients": (names.PATIENTS,),
+}
+"""The state that records what has happened, with the starts of its names in the state directory."""
+
+_SETTINGS: Final[dict[str, tuple[str, ...]]] = {
+    "users and tokens": ("users", "tokens"),
+    "dashboards, trend views and the data of installed features": (names.FEATURES,),
+    "discovered devices and tags": ("found", "mqtt"),
+    "the keys of the cluster": ("cluster",),
+    "earlier configurations and drafts": (names.CONFIGURATION,),
+}
+_TRANSIENT: Final = frozenset({names.JOBS, names.RESTORE_REQUEST})
+
+
+class Scope(enum.StrEnum):
+    """How much of a backup is restored."""
+
+    CONFIGURATION = "configuration"  # its files and secrets; all state stays
+    FULL = "full"
+
+
+class RestorePlan(msgspec.Struct, frozen=True, kw_only=True):
+    """What a restore does with the state of this machine."""
+
+    untouched: tuple[str, ...]  # member names, such as `journal` and `state/audit`
+    kept: tuple[str, ...]  # describes the operating data that stays
+    set_aside: tuple[str, ...]  # describes what is replaced
+    epoch: int  # that of the latest run
+
+
+def plan_restore(
+    head: BackupMetadata, manifest: Manifest, *, config: Path, state: Path, scope: Scope
+) -> RestorePlan:
+    """Plan a restore without changing anything. Raises `OSError`.
+
+    Operating data stays if it is the continuation of that in the backup. After a factory reset it is not.
+    """
+    if not state.is_dir():
+        present, first, epoch, is_same = set[str](), 0, 0, False
+    else:
+        journal = names.journal_parent_dir(state, head.journal_directory) / JOURNAL
+        present = {path.name for path in state.iterdir() if names.is_backed_up(path.name)} - _TRANSIENT
+        present.update([JOURNAL] if journal.is_dir() else [])
+        first, epoch = _number(journal / names.FIRST_EPOCH), _number(journal / "epoch")
+        is_same = _is_same_gateway(head, config, state)
+    members = [*(item.name for item in manifest.files), *manifest.directories]
+    saved = {JOURNAL, *(name.split("/")[1] for name in members if name.startswith(f"{STATE}/"))}
+    operating = {entry for entry in present if _operating_data(entry)}
+    if scope is Scope.CONFIGURATION:
+        staying = (present | saved) - {CREDENTIALS}
+    elif is_same and max(first, 1) <= head.epoch <= epoch:
+        staying = operating
+    else:
+        staying = {entry for entry in present if is_same and entry.startswith(_OVERRIDES)}
+    untouched = {*map(_member, staying), *preserved_units(head, manifest, state)}
+    omitted = {name.split("/")[1] for name in (*head.secrets, *head.personal) if name.startswith(f"{STATE}/")}
+    leaving = {entry for entry in present - (omitted - saved) if _member(entry) not in untouched}
+    return RestorePlan(
+        untouched=tuple(sorted(untouched)),
+        kept=_describe(staying & operating),
+        set_aside=(*(["the configuration"] if config.exists() else []), *_describe(leaving)),
+        epoch=epoch,
+    )
+
+
+def _is_same_gateway(head: BackupMetadata, config: Path, state: Path) -> bool:
+    """Compare the machines if both are known, and otherwise the names."""
+    here = origin(state)
+    if here and head.origin:
+        return here == head.origin
+    if not config.is_dir():
+        return False
+    with GatewayUser.from_state_dir(state).acting():
+        return gateway_name(readable_files(config, state).values()) == head.gateway
+
+
+def _number(path: Path) -> int:
+    return max(NumberFile(path, filesystem=RealFileSystem()).read())
+
+
+def _member(entry: str) -> str:
+    return entry if entry == JOURNAL else f"{STATE}/{entry}"
+
+
+def _operating_data(entry: str) -> str:
+    """Return the description of an entry of the state directory, or "" unless it is operating data."""
+    return _DELIVERY if entry in kinds().documents else _look_up(entry, OPERATING_DATA)
+
+
+def _look_up(entry: str, table: dict[str, tuple[str, ...]]) -> str:
+    return next((text for text, starts in table.items() if entry.startswith(starts)), "")
+
+
+def _describe(entries: Iterable[str]) -> tuple[str, ...]:
+    texts = {entry: _operating_data(entry) or _look_up(entry, _SETTINGS) for entry in entries}
+    others = ", ".join(sorted(entry for entry, text in texts.items() if not text))
+    known = [text for text in (*OPERATING_DATA, *_SETTINGS) if text in texts.values()]
+    return (*known, *([f"other state: {others}"] if others else []))
