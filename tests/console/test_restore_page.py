@@ -32,7 +32,7 @@ def test_user_who_regains_access_is_listed(
     page.fill("#restore [name=passphrase]", "a long secret")
     page.click("#restore button")
     page.check("#confirm [value=full]")
-    page.locator("#set-aside", has_text="Users and tokens.").wait_for()
+    page.locator("#set-aside", has_text="settings of users").wait_for()
     page.locator("#kept", has_text="the audit log").wait_for()
     page.locator("#warnings", has_text="from the backup: fired.").wait_for()
     page.fill("#confirm [name=gateway]", "gw1")

@@ -45,7 +45,7 @@ OPERATING_DATA: Final[dict[str, tuple[str, ...]]] = {
 """The state that records what has happened, with the starts of its names in the state directory."""
 
 _SETTINGS: Final[dict[str, tuple[str, ...]]] = {
-    "users and tokens": ("users", "tokens"),
+    "the settings of users who are also in the backup": ("users", "tokens"),
     "dashboards, trend views and the data of installed features": (names.FEATURES,),
     "discovered devices and tags": ("found", "mqtt"),
     "the keys of the cluster": ("cluster",),
