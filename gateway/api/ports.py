@@ -11,6 +11,7 @@ import msgspec
 from gateway.aio.supervisor import Supervisor
 from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.config.site import Site
+from gateway.core.change_plan import Plan
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader, LinkDriver
 from gateway.core.snapshot import Reading
@@ -75,6 +76,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     compiled: Callable[[], Compiled]
     # validates the configuration with the given files replaced (dry run)
     try_out: Callable[[Mapping[str, bytes | None]], Awaitable[ConfigDryRunResult]]
+    plan: Callable[[bytes], Awaitable[Plan]]  # the change plan for a packed description
     reload: Callable[[], Awaitable[Sequence[str]]]  # waits for the reload and returns its errors
     restart: Callable[[], None]  # shuts down gracefully and starts again
     restart_pending: Callable[[], Sequence[str]]  # changed sections that apply at the next start

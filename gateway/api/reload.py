@@ -1,4 +1,4 @@
-"""`/v1/reload` and `/v1/snapshot`, on the control socket. SIGHUP also reloads, but has no response."""
+"""`/v1/reload`, `/v1/plan` and `/v1/snapshot`, on the control socket. SIGHUP reloads without a response."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from urllib.parse import parse_qsl
 
 import msgspec
 
+from gateway.api.change_plan import PLAN_PATH, DescriptionUpload, PlanResult
 from gateway.api.handlers import not_allowed, not_served
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
@@ -29,7 +30,7 @@ class ReloadResult(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route | Fallback, ...]:
-    """Return the reload and snapshot routes. `worker` encodes snapshots."""
+    """Return the routes. `worker` encodes snapshots."""
 
     async def reload(_request: Request) -> Response:
         try:
@@ -67,6 +68,17 @@ def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route |
             gives=GatewaySnapshot,
             allows_head=False,
         ),
+        Route(
+            method="POST",
+            path="/plan",
+            role=Role.ENGINEER,
+            handle=lambda _request: DescriptionUpload(configuration.plan),
+            summary="Get what a configuration would do to the stored state, without applying it.",
+            served=Listener.SOCKET,
+            gives=PlanResult,
+            takes_upload=True,
+        ),
+        _fallback("POST", PLAN_PATH, "a change plan can only be requested"),
         _fallback("POST", RELOAD_PATH, "a reload can only be requested"),
         _fallback("GET", SNAPSHOT_PATH, "snapshots are only served"),
     )

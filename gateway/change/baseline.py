@@ -23,6 +23,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_cluster: bool = False  # in a cluster with all members present
     devices: dict[str, DeviceSnapshot] = {}
     components: dict[str, ComponentSnapshot] = {}
+    outline: bytes = b""
 
     @classmethod
     def from_snapshot(cls, snapshot: GatewaySnapshot | None) -> Baseline:
@@ -42,4 +43,5 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             has_cluster=snapshot.cluster_trouble == "",
             devices=snapshot.devices,
             components=snapshot.components,
+            outline=snapshot.outline,
         )

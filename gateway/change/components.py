@@ -18,7 +18,7 @@ from gateway.change.snapshot import (
 
 # a destination that misses this many expected documents has lost its route
 EXPECTED_DOCUMENTS_MIN: Final = 10
-_RENAMEABLE: Final = frozenset({"server", "source", "destination", "recipient"})
+_REPLACEABLE: Final = frozenset({"server", "source", "destination", "recipient"})
 _SENDERS: Final = frozenset({"destination", "recipient"})
 # A new device may degrade a link, and any warning degrades a service.
 _ONLY_WHEN_DOWN: Final = frozenset({"link", "service"})
@@ -84,11 +84,11 @@ class ComponentComparison:
             yield Finding(subjects, f"{subjects[0]} has not received a document yet")
 
     def _successors(self, key: str, old: ComponentSnapshot) -> list[str]:
-        """Return the component itself, or else the new ones that it may have been renamed to."""
+        """Return the component itself, or else the new ones of its kind, which replace it."""
         new = self._now.components.get(key)
         if new is not None and (new.driver or not old.driver):  # a removed destination leaves its queue
             return [key]
-        if _kind_of(key) not in _RENAMEABLE or key == CONSOLE:
+        if _kind_of(key) not in _REPLACEABLE or key == CONSOLE:
             return []
         return [
             added

@@ -13,6 +13,7 @@ import msgspec
 from gateway.change.baseline import Baseline
 from gateway.change.components import ComponentComparison
 from gateway.change.findings import Finding
+from gateway.change.renames import with_current_names
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.change.tags import tag_findings
 from gateway.change.uplinks import UplinkComparison
@@ -58,7 +59,9 @@ class ChangeEvaluation:
 
         `run` is the run that must last; by default, that of the first snapshot.
         """
-        self._baseline: Final = baseline
+        self._original: Final = baseline
+        self._baseline = baseline  # with the names of `_configuration`
+        self._configuration: object = None
         self._uplinks: Final = UplinkComparison(baseline)
         self._unhealthy_tolerance_s: Final = max(UNHEALTHY_TOLERANCE_S_MIN, healthy_s / 10)
         self._first_attempt_s: Final = min(FIRST_ATTEMPT_S_MAX, patience_s / 2)
@@ -114,6 +117,10 @@ class ChangeEvaluation:
 
     def _observe(self, now_s: float, snapshot: GatewaySnapshot) -> None:
         self._run, self._running_s = snapshot.run, min(self._running_s, now_s)
+        configuration = snapshot.configuration, snapshot.outline, set(snapshot.components)
+        if configuration != self._configuration:
+            self._configuration = configuration
+            self._baseline = self._uplinks.before = with_current_names(self._original, snapshot)
         self._uplinks.observe(now_s, snapshot)
         counters = {key: component.progress for key, component in snapshot.components.items()}
         for key, count in counters.items():

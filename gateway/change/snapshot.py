@@ -70,6 +70,8 @@ class ComponentSnapshot(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
     reason: str = ""
     driver: str = ""
     settings: str = ""  # a digest of its configuration; empty if unknown
+    uid: str = ""
+    address: str = ""  # a digest of its peer, by which a rename is recognised
     progress: int = 0  # completed work so far
     is_busy: bool = False  # it completed work within the last minute
     pending: int = 0
@@ -97,6 +99,7 @@ class GatewaySnapshot(msgspec.Struct, frozen=True, kw_only=True):
     # describes the missing members; None if the gateway is not in a cluster
     cluster_trouble: str | None = None
     main_file: str = ""  # the configuration's main file as a `file:` URI; empty if unknown
+    outline: bytes = b""  # see `gateway.change.packed`; empty if unknown
 
     @property
     def run(self) -> str:

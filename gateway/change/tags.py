@@ -1,4 +1,4 @@
-"""Compares the tags and devices of a snapshot with a baseline."""
+"""Compares the tags and devices of a snapshot with a baseline that has the current names."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def _bad_replacements(before: Baseline, now: GatewaySnapshot, bad: frozenset[str
     """Return the new bad tags that replace removed good ones.
 
     New good tags offset removed good ones, and removed bad tags offset new bad ones. This is counted first
-    per tag name without its device, which detects a renamed device among other changes, and then in total.
+    per tag name without its device, which detects a replaced device among other changes, and then in total.
     """
     removed_good, new_bad = before.good - now.tags, bad - before.good - before.not_good
     if not removed_good or not new_bad:

@@ -18,7 +18,7 @@ class UplinkComparison:
     """Checks that each uplink that delivered values before a change is connected and delivers again."""
 
     def __init__(self, before: Baseline) -> None:
-        self._before: Final = before
+        self.before = before
         self._acknowledged: Final[dict[str, int]] = {}
         self._acknowledged_s: Final[dict[str, float]] = {}  # when each count last increased
 
@@ -34,7 +34,7 @@ class UplinkComparison:
         for name, was_busy in self._uplinks_to_check(now, waived):
             uplink, subject = now.uplinks[name], f"uplink {name}"
             is_stuck = was_busy and self._is_quiet(name, now, now_s - QUIET_S_MAX)
-            is_new_run = now.run != self._before.run  # each start sends all values once
+            is_new_run = now.run != self.before.run  # each start sends all values once
             if uplink.trouble:
                 yield Finding((subject,), f"{subject} is not connected: {uplink.trouble}")
             elif is_stuck or (is_new_run and not uplink.acknowledged):
@@ -55,9 +55,9 @@ class UplinkComparison:
     def _uplinks_to_check(self, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[tuple[str, bool]]:
         """Yield each uplink to check, and whether it was busy.
 
-        A new uplink may be a removed one that was renamed.
+        A new uplink that replaces a delivering one must deliver too.
         """
-        before = self._before
+        before = self.before
         removed = before.delivering.difference(now.uplinks)
         for name in sorted(now.uplinks):
             if f"uplink {name}" in waived:

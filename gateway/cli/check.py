@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
+import msgspec
 
 from gateway.core.formatting import format_count
 from gateway.disk.state_directory import default_state_dir
+from gateway.terminal.control_options import state_option
 from gateway.terminal.hooks import collect
 from gateway.terminal.json_output import emit, is_json, json_option
 from gateway.terminal.parameters import EXIT_CONFIG, config_argument
@@ -17,67 +20,83 @@ from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
     from gateway.config.site import Site
+    from gateway.core.change_plan import Plan
+    from gateway.pipeline.plan.compiled import Compiled
 
 _LOCATED: Final = re.compile(r"(.+?):(\d+):(\d+): (.*)", re.DOTALL)
 
 
 @click.command(short_help="Check a configuration for errors.")
 @config_argument
+@click.option(
+    "--against-running", is_flag=True, help="Also show what a reload would do to the running gateway's state."
+)
+@state_option(default="that of DIR, or with --against-running, your running gateway's")
 @json_option
-def check(config: Path) -> None:
+def check(config: Path, state: Path | None, *, against_running: bool) -> None:
     """Check the configuration in DIR for errors.
 
     Reports all errors with file, line and column, without opening any connection. The exit code is 78 if
     there are errors.
+
+    With --against-running, the running gateway lists what the configuration would do to its history,
+    backlogs, served addresses and other state. Nothing is applied. The exit code is also 78 if a reload would
+    be rejected.
     """
+    from gateway.change.plan_text import plan_lines, rejection_reasons
     from gateway.config.device_patterns import describe_patterns
     from gateway.config.discovered_tags import describe_discovered
     from gateway.config.load import ConfigErrors
     from gateway.config.load import check as check_config
     from gateway.core.driver import LinkWithWarnings
-    from gateway.pipeline.flow.uplink import HasRemark
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.dead_ends import dead_ends
     from gateway.pipeline.plan.kinds import kinds
     from gateway.pipeline.plan.plugins import plugin_errors
     from gateway.pipeline.plan.security_warnings import security_warnings
     from gateway.pipeline.plan.uplink_plugins import uplink_errors
+    from gateway.terminal.locate import find_state_dir
 
-    report = check_config(config, kinds())
+    if against_running:
+        state = state or find_state_dir(may_skip_local=False)
+    report = check_config(config, kinds(state=state))
     errors = list(report.errors)
     warnings = [*plugin_errors(), *uplink_errors(), *report.warnings]
-    notes = []
+    notes: list[str] = []
     if report.site is not None:
         try:
             compiled = compile_site(report.site)
-            for name, link in compiled.links.items():
-                if isinstance(link, HasRemark) and (remark := link.remark()):
-                    notes.append(f"link {name}: {remark} (note)")
+            notes += _remarks(compiled)
+            for link in compiled.links.values():
                 warnings += link.warnings if isinstance(link, LinkWithWarnings) else ()
             warnings += report.site.located(dead_ends(compiled))
-            for name, uplink in compiled.uplinks.items():
-                if isinstance(uplink, HasRemark) and (remark := uplink.remark()):
-                    notes.append(f"uplink {name}: {remark} (note)")
         except ConfigErrors as config_errors:
             errors += config_errors.errors
     if report.site is not None:
         warnings += report.site.located(security_warnings(report.site))
-        site, state = report.site, default_state_dir(config)
+        site, state = report.site, state or default_state_dir(config)
         warnings += collect(lambda hooks: site.located(hooks.warnings(site, state)))
         notes += describe_patterns(site, state)
+    plan: Plan = ()
+    if against_running and not errors:
+        from gateway.terminal.plan_client import request_plan
+
+        plan = request_plan(compiled, state)
+    is_ok = not errors and not rejection_reasons(plan)
     if is_json():
         valid = None if errors else report.site
         emit(
             {
-                "ok": not errors,
+                "ok": is_ok,
                 "errors": [_message_record(str(line)) for line in errors],
                 "warnings": [_message_record(str(line)) for line in warnings],
                 "notes": [*notes, *(describe_discovered(valid.devices.values()) if valid else ())],
                 "version": valid and valid.version,
                 "counts": valid and {f"{name.replace(' ', '_')}s": count for count, name in _counts(valid)},
+                **({"plan": [msgspec.structs.asdict(entry) for entry in plan]} if against_running else {}),
             }
         )
-        raise SystemExit(EXIT_CONFIG if errors else 0)
+        raise SystemExit(0 if is_ok else EXIT_CONFIG)
     for line in warnings:
         echo(f"{line} (warning)")
     for line in errors:
@@ -89,6 +108,19 @@ def check(config: Path) -> None:
     for line in (*notes, *describe_discovered(report.site.devices.values())):
         echo(line)
     echo(f"{config}: no errors: {summary(report.site)} (version {report.site.version})")
+    for line in ("", *plan_lines(plan)) if against_running else ():
+        echo(line)
+    if not is_ok:
+        raise SystemExit(EXIT_CONFIG)
+
+
+def _remarks(compiled: Compiled) -> Iterator[str]:
+    from gateway.pipeline.flow.uplink import HasRemark
+
+    for kind, parts in (("link", compiled.links), ("uplink", compiled.uplinks)):
+        for name, part in parts.items():
+            if isinstance(part, HasRemark) and (remark := part.remark()):
+                yield f"{kind} {name}: {remark} (note)"
 
 
 def summary(site: Site) -> str:

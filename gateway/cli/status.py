@@ -59,6 +59,7 @@ class StatusReport(msgspec.Struct, frozen=True, kw_only=True):
     uptime_s: float | None = None
     reasons: tuple[str, ...] = ()  # as in `/healthz`
     warnings: tuple[str, ...] = ()
+    notices: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET  # they do not affect `state`
     components: tuple[ComponentStatus, ...] = ()
     config_errors: tuple[str, ...] = ()  # why the last reload was rejected
     failed_commands: tuple[FailedCommand, ...] = ()  # newest first; they do not affect `state`
@@ -77,6 +78,7 @@ def summarise_status(status: Status) -> StatusReport:
         uptime_s=status.uptime_s,
         reasons=health.reasons,
         warnings=health.warnings,
+        notices=health.notices,
         components=status.components,
         config_errors=status.config_errors,
         failed_commands=status.commands.failures,
@@ -112,6 +114,9 @@ def render(report: StatusReport) -> Iterator[RenderableType]:
             )
             reason = component.reason or f"waiting for {component.waiting_for.replace('/', ' ', 1)}"
             yield Padding(Text(reason), (0, 0, 0, 2), expand=False)
+    if report.notices:
+        yield from (Text(), Text("Notices", style="bold"))
+        yield Padding(Text("\n".join(report.notices)), (0, 0, 0, 2), expand=False)
     if report.config_errors:
         yield Text()
         yield Text("The last reload was rejected; the previous configuration stays active", style="yellow")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable
-from typing import Final, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
@@ -31,17 +31,28 @@ class Consequence(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     remedy: str = ""  # a sentence that says how to avoid or accept it
 
 
+Plan: TypeAlias = tuple[Consequence, ...]
+"""The consequences of one change, the most serious first."""
+
+
+def unchecked(owner: str, error: Exception) -> Consequence:
+    """Return the warning that takes the place of an owner's entries if it fails."""
+    summary = f"Cannot check how this change affects {owner}: {str(error) or type(error).__name__}"
+    return Consequence(subject=owner, impact=Impact.WARNING, summary=summary)
+
+
 class Description(msgspec.Struct, frozen=True, kw_only=True):
     """One side of a change, as plain data that can be stored or come from another process."""
 
     outline: Outline = Outline()
     facts: dict[str, bytes] = {}  # see `encode_facts`
+    failures: Plan = ()  # the owners whose facts are missing
 
 
 def encode_facts(facts: Iterable[msgspec.Struct | None]) -> dict[str, bytes]:
     """Encode what the owners of state need to know about a configuration, by the name of each class."""
     return {
-        type(item).__name__: msgspec.msgpack.encode(item, order="deterministic")
+        _key(type(item)): msgspec.msgpack.encode(item, order="deterministic")
         for item in facts
         if item is not None
     }
@@ -68,6 +79,10 @@ class Change:
         return _decode(self._new, kind)
 
 
+def _key(kind: type) -> str:
+    return f"{kind.__module__}.{kind.__name__}"
+
+
 def _decode(facts: dict[str, bytes], kind: type[Facts]) -> Facts | None:
-    data = facts.get(kind.__name__)
+    data = facts.get(_key(kind))
     return None if data is None else msgspec.msgpack.decode(data, type=kind)

@@ -157,6 +157,8 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     # `(state: Path) -> Iterable[tuple[str, bool]]`: the changes that the feature itself installs pending
     # confirmation, each with an identifier and whether it was rolled back.
     trials: str = ""
+    # `(state: Path) -> bool`: whether it is undoing such a change. The change plan rejects no reload then.
+    is_rolling_back: str = ""
     # For each URL prefix that it owns (`/api/v1/NAME`, `/v1/NAME`): `(ports: Ports) -> Iterable[Route]`.
     routes: Mapping[str, str] = {}
     # `async (state: Path, *, created_by: str, by: str) -> None` revokes the credentials that were created by
@@ -169,13 +171,14 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     # overwrite, each with the reason. Forms do not change them.
     managed_files: str = ""
     # `async (ports: Ports, removal: gateway.core.removal.Removal) -> Iterable[str]`: what the feature would
-    # lose with these tags and devices. The review of a configuration change shows the warnings.
+    # lose with these tags and devices. The change plan lists the warnings. `change_plan` can say more.
     removal_warnings: str = ""
     # `async (ports: Ports, change: Change) -> Iterable[Consequence]`, of `gateway.core.change_plan`: what a
     # new configuration does to the feature's state. It must change nothing.
     change_plan: str = ""
     # `(compiled: Compiled) -> msgspec.Struct | None`: what `change.old` and `change.new` return to
     # `change_plan`. It may run in another process, and the result is stored, so it must hold no secret.
+    # It is called for the same sites as `compile`, or for all if the feature has no section.
     change_facts: str = ""
     commands: Mapping[str, CliCommand] = {}  # by name; "journal replay" adds a subcommand to another group
     command_hooks: str = ""  # a subclass of `gateway.terminal.hooks.CommandHooks`

@@ -60,5 +60,6 @@ FEATURE: Final = Feature(
     ),
     topics="service:topics",
     probes="probes:paths",
+    is_rolling_back="trials:is_rolling_back",
     trials="trials:rollouts",
 )

@@ -4,22 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from gateway.fleet.locations import Locations
 
+if TYPE_CHECKING:
+    from gateway.fleet.install_request import InstallerStatus
+
 
 def rollouts(state: Path) -> Iterator[tuple[str, bool]]:
     """Yield each attempt, and whether it was rolled back."""
-    path = Locations.from_state_dir(state).installer_status
-    if not path.exists():
+    if (status := _read_status(state)) is None:
         return
-    # imported lazily: only needed in a fleet
-    from gateway.fleet.install_request import ROLLING_BACK, InstallerStatus
+    from gateway.fleet.install_request import ROLLING_BACK
     from gateway.fleet.report import IN_PROGRESS
 
-    status = msgspec.json.decode(path.read_bytes(), type=InstallerStatus)
     installed_rollouts = {installed.rollout for installed in status.installed}
     for update in status.updates:
         # undoing a kept update later is not a rollback during probation
@@ -30,3 +31,26 @@ def rollouts(state: Path) -> Iterator[tuple[str, bool]]:
             yield name, update.reason.startswith(ROLLING_BACK)
         elif update.phase in {"failed", "retrying"}:
             yield name, True
+
+
+def is_rolling_back(state: Path) -> bool:
+    """Return whether the installer is undoing an update, either on probation or after it was kept."""
+    if (status := _read_status(state)) is None:
+        return False
+    from gateway.fleet.install_request import ROLLING_BACK
+    from gateway.fleet.report import IN_PROGRESS
+
+    kept = {installed.rollout for installed in status.installed}
+    return any(
+        update.phase in IN_PROGRESS and (update.rollout in kept or update.reason.startswith(ROLLING_BACK))
+        for update in status.updates
+    )
+
+
+def _read_status(state: Path) -> InstallerStatus | None:
+    path = Locations.from_state_dir(state).installer_status
+    if not path.exists():
+        return None
+    from gateway.fleet.install_request import InstallerStatus  # imported lazily: only needed in a fleet
+
+    return msgspec.json.decode(path.read_bytes(), type=InstallerStatus)

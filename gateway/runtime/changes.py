@@ -34,6 +34,11 @@ class Changes:
         """Return the gateway's current state."""
         return await self._snapshots.capture(probing)
 
+    def phase(self) -> str:
+        """Return the phase of the open transaction, or an empty string."""
+        view = self.transaction.view() if "transaction" in vars(self) else None
+        return "" if view is None else view.phase
+
     @cached_property
     def _snapshots(self) -> Snapshots:
         from gateway.runtime.snapshots import Snapshots

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -11,22 +10,15 @@ from typing import Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.ports import Ports
-from gateway.config.features import features
 from gateway.config.files import main_file
 from gateway.config.load import load
-from gateway.core.removal import Removal
-from gateway.pipeline.delivery.change_review import review_backlogs
-from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult, RunningSite, dry_run_config
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.subscriptions import batching_uplinks
 from gateway.pipeline.plan.trial_apart import TAGS_MIN, dry_run_in_subprocess
+from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.links import Links
-
-_log = logging.getLogger("gateway.config")
 
 TAG_BYTES: Final = 100  # approximate size of a tag in a file
 
@@ -51,18 +43,16 @@ class ConfigLoader:
         active: ActiveConfiguration,
         hub: Hub,
         links: Links,
-        deliveries: Deliveries,
         worker: Worker,
-        ports: Callable[[], Ports],
+        planner: ChangePlanner,
     ) -> None:
         self._path: Final = path
         self._state: Final = state
         self._active: Final = active
         self._hub: Final = hub
         self._links: Final = links
-        self._deliveries: Final = deliveries
         self._worker: Final = worker
-        self._ports: Final = ports
+        self._planner: Final = planner
 
     def load(self, tried: Mapping[str, bytes] | None = None) -> Compiled:
         """Load and compile the files on disk. Safe in a thread: only a reload changes the state it reads.
@@ -80,22 +70,8 @@ class ConfigLoader:
         result = await self._dry_run(files)
         if result.effect is None:
             return result
-        batching = batching_uplinks(self._active.site)
-        warnings = review_backlogs(self._deliveries, result, result.effect, batching)
-        side_effects = (*await self._feature_warnings(result.removal), *result.effect.side_effects)
-        effect = msgspec.structs.replace(result.effect, undelivered=warnings, side_effects=side_effects)
-        return msgspec.structs.replace(result, effect=effect)
-
-    async def _feature_warnings(self, removal: Removal) -> list[str]:
-        warnings: list[str] = []
-        for feature in features().usable:
-            if removal and (reference := feature.declared.removal_warnings):
-                try:
-                    warnings += await feature.load(reference)(self._ports(), removal)
-                except Exception as error:  # noqa: BLE001 - a failing feature must not prevent the change
-                    _log.exception("cannot check the effect of a change", extra={"feature": feature.name})
-                    warnings.append(f"Cannot check how this change affects {feature.name}: {error}")
-        return warnings
+        plan = await self._planner.plan(result.description)
+        return msgspec.structs.replace(result, effect=result.effect.with_plan(plan), description=b"")
 
     async def _dry_run(self, files: Mapping[str, bytes | None]) -> ConfigDryRunResult:
         config_dir = main_file(self._path).parent

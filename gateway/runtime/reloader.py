@@ -12,6 +12,7 @@ from gateway.aio.environment import current_environment
 from gateway.aio.heap import full_collections_disabled
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
+from gateway.change.plan_text import log_plan, rejection_reasons
 from gateway.change.restart_state import RestartState
 from gateway.config.load import ConfigErrors
 from gateway.core.alarms import ReportedAlarms
@@ -19,8 +20,10 @@ from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.compiled import Compiled, have_same_uplinks, is_unchanged_on_disk
 from gateway.pipeline.plan.config_dry_run import sections_needing_restart, start_settings
 from gateway.pipeline.status.status import Status
+from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.core import Core
+from gateway.runtime.probation_monitor import ProbationMonitor
 from gateway.runtime.services import Services
 from gateway.runtime.store import Store
 from gateway.runtime.systemd import notify_systemd
@@ -36,6 +39,8 @@ class Reloader:
         *,
         active: ActiveConfiguration,
         loader: ConfigLoader,
+        planner: ChangePlanner,
+        probation: ProbationMonitor,
         core: Core,
         store: Store,
         services: Services,
@@ -55,6 +60,8 @@ class Reloader:
         self.requested = 0  # requests since the reloader was last idle
         self._active: Final = active
         self._loader: Final = loader
+        self._planner: Final = planner
+        self._probation: Final = probation
         self._core: Final = core
         self._store: Final = store
         self._services: Final = services
@@ -118,9 +125,7 @@ class Reloader:
         try:
             compiled = await self._worker.run(self._loader.load)  # takes seconds with many tags
         except ConfigError as error:
-            self._status.refused = error.errors if isinstance(error, ConfigErrors) else (str(error),)
-            for line in self._status.refused:
-                _log.error("new configuration rejected, the previous one stays active", extra={"fault": line})
+            self._reject(error.errors if isinstance(error, ConfigErrors) else (str(error),))
             return
         site = compiled.site
         has_new_files = compiled.files != self._active.compiled.files
@@ -129,6 +134,13 @@ class Reloader:
             self._active.compiled.sources = compiled.sources
             await self._handle_unchanged()
             return
+        is_rollback = await self._probation.before_reload(self._active.site.version, site.version)
+        description = await self._planner.describe(compiled)
+        plan = await self._planner.plan(description)
+        if not is_rollback and (reasons := rejection_reasons(plan)):
+            self._reject(reasons)
+            return
+        log_plan(plan)
         self._status.refused = ()
         if await self._core.links.finish_commands(compiled, self._core.busy_devices) and self._is_stopping():
             await asyncio.Event().wait()  # no link may be reopened now; the shutdown cancels this task
@@ -139,6 +151,7 @@ class Reloader:
             layout.show_as(display)
         self._store.set_config(site.version, compiled.journal_layouts)
         self._apply(compiled)  # … to the hub's new connections
+        self._planner.set_active(description)
         self._core.links.start(
             self._core.hub, next(iter(self._services.find(ReportedAlarms, running_only=False)), None)
         )
@@ -159,6 +172,11 @@ class Reloader:
                 "at_next_start": ", ".join(later) or "nothing",
             },
         )
+
+    def _reject(self, reasons: tuple[str, ...]) -> None:
+        self._status.refused = reasons
+        for line in reasons:
+            _log.error("new configuration rejected, the previous one stays active", extra={"fault": line})
 
     async def _handle_unchanged(self) -> None:
         self._status.refused = ()

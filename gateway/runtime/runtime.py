@@ -28,7 +28,7 @@ from gateway.core.service import KeepsBacklog, Part
 from gateway.core.written_values import WrittenValues
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.ownerless import Ownerless
-from gateway.disk.state_directory import BACKLOG_AT_STOP
+from gateway.disk.state_directory import BACKLOG_AT_STOP, OUTLINE
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import IN_FLIGHT_WITH_REJECTED_MAX, CommandDispatcher
 from gateway.pipeline.commands.overrides import ManualOverrides
@@ -42,11 +42,13 @@ from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.status.recent_logs import RecentLogs, keep_recent_logs
 from gateway.pipeline.status.status import Status
 from gateway.runtime import orphaned_backlog
+from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.changes import Changes
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.core import Core
 from gateway.runtime.discovered_devices import DiscoveredDevicesWriter
 from gateway.runtime.discovered_tags import DiscoveredTagsWriter
+from gateway.runtime.probation_monitor import ProbationMonitor
 from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
 from gateway.runtime.reloader import Reloader
 from gateway.runtime.service_list import service_kinds
@@ -136,6 +138,14 @@ class Gateway:
         self._active = ActiveConfiguration(compile_site(site))
         self._active.site = self.compiled.site = self.compiled.site.without_text()
         loop = asyncio.get_running_loop()
+        self._probation = ProbationMonitor(
+            self._state,
+            is_trial_start=self._startup is not None and self._startup.trial is not None,
+            worker=self._changing,
+            phase=lambda: self._changes.phase(),  # noqa: PLW0108 - created later
+            is_settled=lambda: self._is_settled() and not self.status.refused,
+        )
+        self._probation.probation.on_end(self._remove_leftovers)
         self._store = Store(
             site,
             state=self._state,
@@ -143,6 +153,7 @@ class Gateway:
             notify=loop.call_soon_threadsafe,
             fail=self._fail,
             live_only=self._on_live_only,
+            probation=self._probation.probation,
         )
         del site
         for layout, shown in zip(self.compiled.layouts, self.compiled.shown, strict=True):
@@ -211,7 +222,7 @@ class Gateway:
         self._supervisor.spawn(MAINTENANCE_TASK, partial(ticker.run, self._maintain))
         self._supervisor.spawn(WATCHDOG_TASK, self._create_watchdog(ticker).run)
         await self.services.start(self.compiled, outlives_links=False)
-        self.services.remove_leftovers(self.compiled)
+        self._remove_leftovers()
         self._loaded()
         _log.info(
             "gateway runs",
@@ -229,6 +240,7 @@ class Gateway:
             set_watchdog()  # restore the timeout that `gateway run` extended for this start
             if self._startup.trial is not None:
                 self._changes.transaction.resume(self._startup.trial)
+        self._supervisor.launch("change plan", self._planner.start())
         self._reloader.enable()
 
     def _on_invariant_error(self, group: BaseExceptionGroup[BaseException]) -> None:
@@ -273,19 +285,26 @@ class Gateway:
             crashes=self._crashes.problems,
             receivers=core.deliveries.ledger.accounts,
         )
+        self._planner = ChangePlanner(
+            AtomicFile(self._store.filesystem, self._state / OUTLINE),
+            compiled=lambda: self._active.compiled,
+            ports=lambda: self._ports,
+            worker=self._loading,
+        )
         loader = ConfigLoader(
             self._config,
             state=self._state,
             active=self._active,
             hub=core.hub,
             links=core.links,
-            deliveries=core.deliveries,
             worker=self._loading,
-            ports=lambda: self._ports,
+            planner=self._planner,
         )
         self._reloader = Reloader(
             active=self._active,
             loader=loader,
+            planner=self._planner,
+            probation=self._probation,
             core=core,
             store=self._store,
             services=self.services,
@@ -317,7 +336,7 @@ class Gateway:
             ports,
             loading=self._loading,
             changing=self._changing,
-            is_settled=lambda: self._is_started and not self._reloader.requested,
+            is_settled=self._is_settled,
         )
         self.services.make(compiled, is_start=True)
         self._left_behind = orphaned_backlog.AbandonedBacklog(
@@ -341,6 +360,7 @@ class Gateway:
             is_as_loaded=lambda: is_unchanged_on_disk(self.compiled),
             try_out=loader.load,
             reload=self._reloader.request,
+            identity_of=lambda device: self.site.identities.of(device),  # noqa: PLW0108 - the site changes
         )
         core.links.report_tags_to(tags_writer.submit)
         devices_writer = DiscoveredDevicesWriter(
@@ -360,6 +380,7 @@ class Gateway:
             journal=store.directory,
             compiled=lambda: self._active.compiled,
             try_out=loader.dry_run,
+            plan=self._planner.plan,
             reload=self._reloader.reload,
             restart=self._restart,
             restart_pending=lambda: self._restart_state.pending,
@@ -410,8 +431,15 @@ class Gateway:
         self.status.set_site(compiled.site)
 
     def _on_reloaded(self) -> None:
-        self.services.remove_leftovers(self.compiled)
+        self._remove_leftovers()
         self._clock_and_certificates.check_certificates()
+
+    def _is_settled(self) -> bool:
+        return self._is_started and not self._reloader.requested
+
+    def _remove_leftovers(self) -> None:
+        if not self._store.probation.is_active:
+            self.services.remove_leftovers(self.compiled)
 
     def _on_live_only(self) -> None:
         self._core.deliveries.disk_failed()
@@ -451,6 +479,9 @@ class Gateway:
     def _maintain(self) -> None:
         self._core.maintain()
         self._losses.maintain()
+        self._probation.maintain()
+        if self._store.ownerless.is_due:
+            self._supervisor.launch("ownerless state", self._store.ownerless.maintain(self._auditing.run))
         self.status.each_second()
 
     async def _drain(self) -> None:
@@ -461,6 +492,7 @@ class Gateway:
         await self.services.stop(outlives_links=True)
         waiting = [*self._core.deliveries.waiting(), *of_services]
         await self._auditing.run(partial(self._left_behind.record, waiting))
+        await self._store.ownerless.save(self._auditing.run)
         await self._supervisor.stop(MAINTENANCE_TASK)
 
     async def _close(self, audit: Audit) -> None:

@@ -12,9 +12,14 @@ import msgspec
 from gateway.api.ports import Ports
 from gateway.change.component_settings import ComponentSettings, component_settings
 from gateway.change.from_status import StatusExcerpt, snapshot_of
+from gateway.change.packed import pack
 from gateway.change.probes import Probes
 from gateway.change.snapshot import PATH, ComponentSnapshot, GatewaySnapshot, GroupMember, Probing, Reach
+from gateway.config.outlines import outline_of
+from gateway.config.site import Site
+from gateway.core.change_plan import Description
 from gateway.core.clock import NS_PER_S
+from gateway.pipeline.plan.changed_names import uplink_entries
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.status.verdicts import Verdict
 
@@ -46,11 +51,13 @@ class Snapshots:
         self._clock: Final = ports.clock
         self._run_in_thread: Final = run_in_thread
         self._probes: Final = Probes(ports.clock, ports.supervisor.launch)
+        self._outline = "", b""  # the version of a configuration, and its packed outline
 
     async def capture(self, probing: Probing) -> GatewaySnapshot:
         """Return the gateway's current state."""
         site, was_settled = self._site(), self._is_settled()
         settings = await self._run_in_thread(partial(component_settings, site, self._state, self._clock))
+        outline = await self._outline_of(site)
         checks = {entry.peer: entry.check for entry in settings.values() if entry.check is not None}
         results = await self._probes.results(checks, probing)
         verdicts = {verdict.facts.id: verdict for verdict in self._status.model.report().verdicts}
@@ -58,15 +65,25 @@ class Snapshots:
         for key in [*verdicts, *[key for key in settings if key.startswith(PATH)]]:
             entry = settings.get(key, _UNKNOWN)
             components[key] = _component(verdicts.get(key), entry, results.get(entry.peer), now_ns)
+        for name, uid, address in uplink_entries(site):
+            if (key := f"uplink/{name}") in components:
+                components[key] = msgspec.structs.replace(components[key], uid=uid, address=address)
         if not (was_settled and self._is_settled() and site is self._site()):
             components[_RELOAD] = ComponentSnapshot(state="starting")
         status, tags = msgspec.json.encode(self._status.status()), self._status.good_tags()
         excerpt = msgspec.json.decode(status, type=StatusExcerpt)
         member = self._ports.service(GroupMember)
         absence = None if member is None else member.absence()
-        return await self._run_in_thread(
+        snapshot = await self._run_in_thread(
             lambda: snapshot_of(excerpt, pid=os.getpid(), tags=tags(), components=components, absence=absence)
         )
+        return msgspec.structs.replace(snapshot, outline=outline)
+
+    async def _outline_of(self, site: Site) -> bytes:
+        if self._outline[0] != site.version:
+            packed = await self._run_in_thread(lambda: pack(Description(outline=outline_of(site))))
+            self._outline = site.version, packed
+        return self._outline[1]
 
 
 def _component(
@@ -74,7 +91,11 @@ def _component(
 ) -> ComponentSnapshot:
     reach, error = probe or (Reach.UNKNOWN, "")
     snapshot = ComponentSnapshot(
-        driver=settings.driver, settings=settings.digest, reach=reach, reach_error=error
+        driver=settings.driver,
+        settings=settings.digest,
+        address=settings.peer,
+        reach=reach,
+        reach_error=error,
     )
     if verdict is None:
         return snapshot

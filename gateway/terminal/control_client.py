@@ -44,6 +44,7 @@ def call(
     state: Path | None,
     fields: Mapping[str, str | Sequence[str]],
     *,
+    body: bytes | None = None,
     missing: str = "",
     timeout_s: float | None = None,
 ) -> bytes:
@@ -56,10 +57,10 @@ def call(
     connection = SocketConnection(path, timeout_s=timeout_s or RESPONSE_TIMEOUT_S)
     try:
         query = urlencode(fields, doseq=True)
-        if len(query) > _TARGET_BYTES_MAX:
+        if body is None and len(query) > _TARGET_BYTES_MAX:
             response = connection.fetch(method, target, query, _FORM)
         else:
-            response = connection.fetch(method, f"{target}?{query}" if query else target)
+            response = connection.fetch(method, f"{target}?{query}" if query else target, body)
     except PermissionError as error:
         raise GatewayError(f"{path}: permission denied, it belongs to another user: try sudo") from error
     except REQUEST_ERRORS as error:

@@ -501,6 +501,8 @@ def _raise_if_invalid(dry_run: ConfigDryRunResult) -> None:
     if dry_run.errors:
         count = "1 error" if len(dry_run.errors) == 1 else f"{len(dry_run.errors)} errors"
         raise ApiError(422, f"{count}: {dry_run.errors[0]}", faults=_parse_errors(dry_run.errors))
+    if dry_run.rejections:
+        raise ApiError(422, " ".join(dry_run.rejections))
 
 
 def _parse_errors(lines: Sequence[str]) -> tuple[Fault, ...]:

@@ -7,24 +7,44 @@ import { differences, element, richText } from "./elements.js";
 
 const TIMEOUTS = [[120, "2 minutes"], [300, "5 minutes"], [900, "15 minutes"], [3600, "1 hour"]];
 const WARNINGS_SHOWN = 5;
+const ITEMS_SHOWN = 200;
+const ITEMS_OPEN = 3; // a note with more items is collapsed
 
 /** Returns the URL of the editor, at a line of a file. */
 export const editorUrl = ({ file, line } = {}) => new URL(`configuration${file ? `?${new URLSearchParams({ file, line: line || 1 })}` : ""}`, base).href;
 
-const tags = (count) => `${count} ${count === 1 ? "tag" : "tags"}`;
+const isBlocking = ({ impact }) => impact === "blocked";
 
-function effects({ restarts, begins, ends, at_next_start: needsRestart, tags_new: added, tags_gone: removed, undelivered = [], side_effects: sideEffects = [] }) {
+function itemList(items) {
+  const lines = items.slice(0, ITEMS_SHOWN).map((item) => element("li", {}, richText(item)));
+  if (items.length > ITEMS_SHOWN) lines.push(element("li", {}, `and ${items.length - ITEMS_SHOWN} more`));
+  return items.length ? element("ul", { className: "items", tabindex: "0" }, lines) : null;
+}
+
+/** An entry of the change plan that needs attention. */
+function consequence(entry) {
+  const { subject, summary, items = [], remedy } = entry;
+  return element("div", { className: `notice consequence ${isBlocking(entry) ? "bad" : "uncertain"}` }, element("div", {},
+    element("strong", {}, isBlocking(entry) ? `${subject}: this change cannot be applied` : subject),
+    element("p", {}, richText(summary)), itemList(items), remedy ? element("p", {}, richText(remedy)) : null));
+}
+
+function note({ summary, items = [], remedy = "" }) {
+  const text = richText(`${summary} ${remedy}`.trim());
+  return items.length ? element("details", { open: items.length <= ITEMS_OPEN }, element("summary", {}, text), itemList(items)) : text;
+}
+
+function effects({ restarts, begins, ends, at_next_start: needsRestart, plan = [] }) {
+  const serious = plan.filter(({ impact }) => impact !== "note");
   const lines = [
     restarts.length && `Reconnects: ${restarts.join(", ")}.`,
     begins.length && `New: ${begins.join(", ")}.`,
     ends.length && `Removed: ${ends.join(", ")}.`,
-    added && `${tags(added)} added.`,
-    removed && `${tags(removed)} removed.`,
+    ...plan.filter(({ impact }) => impact === "note").map(note),
     !restarts.length && !ends.length && !needsRestart.length && "No connection is interrupted.",
   ].filter(Boolean);
   return [
-    undelivered.length && element("div", {}, undelivered.map((text) => element("p", { className: "notice uncertain undelivered" }, text))),
-    sideEffects.length && element("div", {}, sideEffects.map((text) => element("p", { className: "notice uncertain side-effect" }, text))),
+    serious.length && element("div", {}, serious.map(consequence)),
     needsRestart.length && element("p", { className: "notice uncertain" }, `The gateway restarts to apply the changes to ${needsRestart.join(", ")}. `
       + "All connections are interrupted meanwhile. If it cannot start, it rolls back to the previous configuration."),
     lines.length && element("ul", { className: "effects" }, lines.map((line) => element("li", {}, line))),
@@ -90,7 +110,7 @@ export async function reviewAndApply(load, applied, onConflict = null) {
     await applied(change);
   }, "main");
   const [fault] = diff.faults;
-  apply.disabled = Boolean(fault);
+  apply.disabled = Boolean(fault || diff.effect?.plan?.some(isBlocking));
   dialog.fill("Review changes",
     fault ? element("p", { className: "notice bad" }, "The configuration has errors. The first is: ", element("a", { href: editorUrl(fault) }, richText(fault.text))) : effects(diff.effect),
     warnings(diff.warnings),
@@ -102,5 +122,5 @@ export async function reviewAndApply(load, applied, onConflict = null) {
       element("label", {}, "Roll back unless confirmed within", timeout),
       element("label", { className: "check" }, automatic, "Confirm automatically if nothing is worse than before")),
     failure, element("div", { className: "dialog-actions" }, button("Cancel", close), apply));
-  if (!fault) apply.focus({ preventScroll: true });
+  if (!apply.disabled) apply.focus({ preventScroll: true });
 }

@@ -91,8 +91,8 @@ class ChangeRequests:
         if not staged:
             raise ApiError(409, NOTHING_STAGED)
         tried = await self._configuration.try_out(staged)
-        if tried.errors:
-            raise ApiError(422, "\n".join([STAGED_ERRORS, *tried.errors]))
+        if tried.rejections:
+            raise ApiError(422, "\n".join([STAGED_ERRORS, *tried.rejections]))
         if reason := await self._worker.run(lambda: self._prepare(staged)):
             raise ApiError(READ_ONLY, reason)
         await self._transaction.begin(
@@ -107,7 +107,11 @@ class ChangeRequests:
         state = self._transaction.require_open()
         files = tuple(str(config_dir / name) for name in staged)
         return ChangeProgress(
-            applied_ms=state.applied_ms, is_open=True, files=files, restart_for=state.restart_for
+            applied_ms=state.applied_ms,
+            is_open=True,
+            files=files,
+            restart_for=state.restart_for,
+            plan=() if tried.effect is None else tried.effect.plan,
         )
 
     def _prepare(self, staged: Mapping[str, bytes]) -> str:

@@ -199,11 +199,14 @@ def apply_configuration(
 
 def _poll_progress(progress: ChangeProgress, state: Path) -> Iterator[str]:
     from gateway.change.evaluation import HEALTH_TIMEOUT_S_MAX
+    from gateway.change.plan_text import plan_lines
     from gateway.features.shadows.configuration_api import PATH as CHANGE_PATH
     from gateway.features.shadows.configuration_api import ChangeProgress
     from gateway.terminal.control_client import NoGatewayError, call
 
     yield from (f"wrote {path}" for path in progress.files)
+    if progress.plan:
+        yield from plan_lines(progress.plan)
     if progress.restart_for:
         yield f"the gateway is restarting to apply the changes to {', '.join(progress.restart_for)}"
     fields, printed, last_response_s = {"applied_ms": str(progress.applied_ms)}, set[str](), time.monotonic()

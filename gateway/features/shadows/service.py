@@ -516,7 +516,7 @@ def create(ports: Ports) -> SyncService:
         return sources[-1] if sources and sources[-1].view().state != "stopped" else None
 
     async def check(files: Mapping[str, str]) -> Sequence[str]:
-        return (await configuration.try_out({name: text.encode() for name, text in files.items()})).errors
+        return (await configuration.try_out({name: text.encode() for name, text in files.items()})).rejections
 
     return SyncService(
         commands=ports.host(CommandDispatcher),

@@ -19,6 +19,8 @@ import msgspec
 
 from gateway.cluster.cache.config import CacheSection
 from gateway.cluster.config import ClusterSection
+from gateway.core.change_plan import Plan, unchecked
+from gateway.core.errors import GatewayError
 from gateway.fleet.config import FleetSpec
 
 if TYPE_CHECKING:
@@ -37,6 +39,7 @@ class CheckRequest(msgspec.Struct, frozen=True, kw_only=True):
     maps: str = ""  # a folder of maps whose test cases are run too
     firmware_folder: str = ""  # list the boards that get their images from this folder
     images: str = ""  # a folder with the new images for those boards
+    needs_plan: bool = False  # request the change plan from the running gateway
 
 
 class Board(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,10 +64,11 @@ class CheckResult(msgspec.Struct, frozen=True, kw_only=True):
     keeps_fleet: bool = False
     takes_sticks: bool = True
     boards: tuple[Board, ...] = ()
+    plan: Plan = ()
 
 
 def run_check(request: CheckRequest) -> CheckResult:
-    """Check the configuration and return the result. Opens no connections and writes no files."""
+    """Check the configuration and return the result. Contacts no device and writes no files."""
     from gateway.config.load import ConfigErrors, check
     from gateway.pipeline.maps.folder import check_map_folder
     from gateway.pipeline.plan.compiled import compile_site
@@ -79,9 +83,12 @@ def run_check(request: CheckRequest) -> CheckResult:
         errors += [error for error in check_map_folder(Path(request.maps)) if error not in errors]
     site = report.site
     boards: tuple[Board, ...] = ()
+    plan: Plan = ()
     try:
         if site is not None:
-            boards = _boards(compile_site(site), request)
+            compiled = compile_site(site)
+            boards = _boards(compiled, request)
+            plan = _plan(compiled, Path(request.state)) if request.needs_plan else ()
     except ConfigErrors as failure:
         errors += failure.errors
     if site is None or errors:
@@ -99,7 +106,18 @@ def run_check(request: CheckRequest) -> CheckResult:
         keeps_fleet=fleet is not None and fleet.server is not None,
         takes_sticks=fleet is None or fleet.stick != "never",
         boards=boards,
+        plan=plan,
     )
+
+
+def _plan(compiled: Compiled, state: Path) -> Plan:
+    """Return the change plan. Without it, the gateway still protects its state at the reload or start."""
+    from gateway.terminal.plan_client import request_plan
+
+    try:
+        return request_plan(compiled, state)
+    except GatewayError as error:
+        return (unchecked("stored state", error),)
 
 
 def _restart_settings_digest(site: Site) -> str:

@@ -46,6 +46,7 @@ class Checker:
         credentials: Mapping[str, bytes | None] | None = None,
         maps: str = "",
         firmware: tuple[Path, Path] | None = None,
+        needs_plan: bool = False,
     ) -> CheckResult:
         """Check the configuration with `changes` applied, using the interpreter `python`.
 
@@ -62,6 +63,7 @@ class Checker:
                 maps=str(copy / maps) if maps else "",
                 firmware_folder=str(firmware[0]) if firmware else "",
                 images=str(firmware[1]) if firmware else "",
+                needs_plan=needs_plan,
             )
             checked = self._run_subprocess(python, request, secrets)
 

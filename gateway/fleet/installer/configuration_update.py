@@ -14,6 +14,7 @@ import msgspec
 
 from gateway.change.backlog import RECHECK_S, RECHECKS, JournalBacklog
 from gateway.change.baseline import Baseline
+from gateway.change.plan_text import log_plan, rejection_reasons
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.config.bounded_read import read_bounded
 from gateway.config.credentials import FOLDER, is_credential_name
@@ -130,13 +131,17 @@ class ConfigurationUpdate(UpdateHandler):
                 "rollback would be impossible: the gateway is running, but its configuration on disk",
             )
         checked = machine.checker.check(
-            machine.python(), _without_secrets(desired), credentials=_secrets_of(desired)
+            machine.python(),
+            _without_secrets(desired),
+            credentials=_secrets_of(desired),
+            needs_plan=is_new and present.look is not None,
         )
         raise_on_errors(checked, "the configuration", present=present.checked)
         if is_new:
             _check_stays_in_fleet(checked, present)
             _check_still_publishes(checked, present)
             _check_keeps_backlog(checked, present, machine)
+            _check_plan(checked)
         on_disk = self._read(desired)
         copies = self._backup_copies(on_disk, desired, sent)
         size = sum(len(data or b"") for files in (on_disk, desired, copies) for data in files.values())
@@ -261,6 +266,13 @@ def _check_stays_in_fleet(checked: CheckResult, present: BeforeSwitch) -> None:
     else:
         return
     raise UpdateRejectedError(f"the configuration would disconnect the gateway from the fleet: {problem}")
+
+
+def _check_plan(checked: CheckResult) -> None:
+    """Reject a configuration that the change plan blocks, even if a restart would apply it."""
+    if reasons := rejection_reasons(checked.plan):
+        raise UpdateRejectedError("\n".join(reasons))
+    log_plan(checked.plan)
 
 
 def _check_keeps_backlog(checked: CheckResult, present: BeforeSwitch, machine: Machine) -> None:

@@ -2,18 +2,40 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 
 import msgspec
 
+from gateway.config.features import InstalledFeature, features
 from gateway.config.outlines import outline_of
-from gateway.core.change_plan import Description, encode_facts
+from gateway.core.change_plan import Description, encode_facts, unchecked
+from gateway.pipeline.plan.changed_names import other_names
 from gateway.pipeline.plan.compiled import Compiled
+
+_log = logging.getLogger("gateway.config")
 
 
 def describe(compiled: Compiled) -> Description:
     """Return one side of a change. It runs in a thread or in another process."""
-    return Description(outline=outline_of(compiled.site), facts=encode_facts(_facts(compiled)))
+    outline = outline_of(compiled.site)
+    facts, failures = encode_facts([other_names(compiled, outline)]), []
+    of_features = [(feature.name, _feature_facts(feature, compiled)) for feature in features().usable]
+    for owner, source in (("stored state", _facts(compiled)), *of_features):
+        try:
+            facts |= encode_facts(source)
+        except Exception as error:  # noqa: BLE001 - a failing owner must not prevent every change
+            _log.exception("cannot describe the configuration", extra={"feature": owner})
+            failures.append(unchecked(owner, error))
+    return Description(outline=outline, facts=facts, failures=tuple(failures))
+
+
+def _feature_facts(feature: InstalledFeature, compiled: Compiled) -> Iterator[msgspec.Struct | None]:
+    declared, sections = feature.declared, feature.declared.sections.keys()
+    if declared.change_facts and (
+        declared.compile_always or not sections or compiled.site.sections & sections
+    ):
+        yield feature.load(declared.change_facts)(compiled)
 
 
 def _facts(compiled: Compiled) -> Iterator[msgspec.Struct | None]:

@@ -8,17 +8,17 @@ from typing import Any
 
 import msgspec
 
+from gateway.change.packed import pack
+from gateway.change.plan_text import one_line, rejection_reasons
 from gateway.config.kinds import Kinds
 from gateway.config.load import ConfigErrors, check
 from gateway.config.site import Site
+from gateway.core.change_plan import Impact, Plan
 from gateway.core.point import Layout
-from gateway.core.removal import Removal
+from gateway.pipeline.plan.change_facts import describe
 from gateway.pipeline.plan.compiled import Compiled, Link, compile_site
 from gateway.pipeline.plan.dead_ends import dead_ends
-from gateway.pipeline.plan.receivers import Receiver, receivers_of
-from gateway.pipeline.plan.removal_warnings import removal_warnings
 from gateway.pipeline.plan.staged_secrets import staged_kinds
-from gateway.pipeline.plan.subscriptions import StreamIdentity, subscriptions_of
 
 
 class Effect(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,8 +30,19 @@ class Effect(msgspec.Struct, frozen=True, kw_only=True):
     at_next_start: tuple[str, ...] = ()  # sections that take effect only after a gateway restart
     tags_new: int = 0
     tags_gone: int = 0
-    undelivered: tuple[str, ...] = ()  # a warning for each backlog that is at risk or changes its receiver
-    side_effects: tuple[str, ...] = ()  # warnings about what still uses a renamed or removed name
+    undelivered: tuple[str, ...] = ()  # the plan's warnings about backlogs, as text
+    side_effects: tuple[str, ...] = ()  # its other warnings and what blocks the change, as text
+    plan: Plan = ()  # what the change does to stored state
+
+    def with_plan(self, plan: Plan) -> Effect:
+        """Return a copy with the plan and the fields that are derived from it."""
+        warnings = [entry for entry in plan if entry.impact is not Impact.NOTE]
+        return msgspec.structs.replace(
+            self,
+            undelivered=tuple([one_line(entry) for entry in warnings if entry.subject == "backlogs"]),
+            side_effects=tuple([one_line(entry) for entry in warnings if entry.subject != "backlogs"]),
+            plan=plan,
+        )
 
 
 class ConfigDryRunResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,9 +55,12 @@ class ConfigDryRunResult(msgspec.Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     version: str = ""
     effect: Effect | None = None
-    streams: tuple[StreamIdentity, ...] = ()  # set together with `effect`
-    removal: Removal = Removal()  # set together with `effect`
-    receivers: dict[str, Receiver] = {}  # by uplink; set together with `effect`
+    description: bytes = b""  # packed, for the change plan; set together with `effect`
+
+    @property
+    def rejections(self) -> tuple[str, ...]:
+        """Why a reload would be rejected: the errors, or else what the plan blocks."""
+        return self.errors or rejection_reasons(() if self.effect is None else self.effect.plan)
 
     def relative_to(self, base_dir: Path) -> ConfigDryRunResult:
         """Return a copy with file paths in the messages made relative to `base_dir`."""
@@ -93,16 +107,11 @@ def _dry_run(path: Path, kinds: Kinds, running: RunningSite | None) -> ConfigDry
         compiled = compile_site(report.site, known=links, layouts_known=layouts)
     except ConfigErrors as error:
         return ConfigDryRunResult(errors=error.errors, warnings=report.warnings)
-    effect, removal = (None, Removal()) if running is None else _compare(running, compiled)
-    warnings = (*report.warnings, *report.site.located(dead_ends(compiled)))
-    streams = () if running is None else tuple([item.identity for item in subscriptions_of(report.site)])
     return ConfigDryRunResult(
-        warnings=warnings,
+        warnings=(*report.warnings, *report.site.located(dead_ends(compiled))),
         version=report.site.version,
-        effect=effect,
-        streams=streams,
-        removal=removal,
-        receivers={} if running is None else receivers_of(report.site),
+        effect=None if running is None else _compare(running, compiled),
+        description=b"" if running is None else pack(describe(compiled)),
     )
 
 
@@ -127,7 +136,7 @@ def sections_needing_restart(running: Mapping[str, object], site: Site) -> tuple
     return tuple(name for name in {**requested, **running} if requested.get(name) != running.get(name))
 
 
-def _compare(running: RunningSite, new: Compiled) -> tuple[Effect, Removal]:
+def _compare(running: RunningSite, new: Compiled) -> Effect:
     before = running.compiled
     old_parts: dict[str, Any] = {f"link {name}": link.parts for name, link in running.links.items()}
     new_parts: dict[str, Any] = {f"link {name}": parts for name, parts in new.links.items()}
@@ -140,23 +149,14 @@ def _compare(running: RunningSite, new: Compiled) -> tuple[Effect, Removal]:
             old_parts[f"{kind} {name}"] = component
             is_same[f"{kind} {name}"] = new_inputs.get(f"{kind} {name}") == component.made_from
     old_tags, new_tags = _tags(before), _tags(new)
-    removal = Removal(
-        tags=frozenset(old_tags - new_tags), devices=frozenset(_devices(before) - _devices(new))
-    )
-    effect = Effect(
+    return Effect(
         restarts=tuple([name for name, same in is_same.items() if not same and name in new_parts]),
         begins=tuple([name for name in new_parts if name not in old_parts]),
         ends=tuple([name for name in old_parts if name not in new_parts]),
         at_next_start=sections_needing_restart(start_settings(running.site), new.site),
         tags_new=len(new_tags - old_tags),
-        tags_gone=len(removal.tags),
-        side_effects=tuple(removal_warnings(before, new, removal)),
+        tags_gone=len(old_tags - new_tags),
     )
-    return effect, removal
-
-
-def _devices(compiled: Compiled) -> set[str]:
-    return {*compiled.site.devices, *(layout.device for layout in compiled.layouts if not layout.is_inner)}
 
 
 def _tags(compiled: Compiled) -> set[str]:

@@ -1,0 +1,59 @@
+"""The compact form in which a `Description` is stored and sent. Fields may only be added, with defaults."""
+
+from __future__ import annotations
+
+import zlib
+from typing import Final
+
+import msgspec
+
+from gateway.core.change_plan import Description
+from gateway.core.outline import Outline, TagOutline
+
+UNPACKED_BYTES_MAX: Final = 64 << 20
+_VERSION: Final = 1
+
+
+class _Header(msgspec.Struct, frozen=True):
+    version: int
+
+
+class _Packed(_Header, frozen=True):
+    description: Description  # without the tags of its devices
+    tables: list[bytes]  # each distinct set of tags
+    table_of: list[int]  # by device
+
+
+def pack(description: Description) -> bytes:
+    """Encode a description. Equal ones give equal bytes, and the tags of a template are stored once."""
+    outline, tables = description.outline, dict[bytes, int]()
+    numbers: dict[int, int] = {}  # by the id of the tags
+    for device in outline.devices.values():
+        if id(device.tags) not in numbers:
+            numbers[id(device.tags)] = tables.setdefault(msgspec.msgpack.encode(device.tags), len(tables))
+    bare = _with_tags(outline, [{} for _ in outline.devices])
+    table_of = [numbers[id(device.tags)] for device in outline.devices.values()]
+    packed = _Packed(_VERSION, msgspec.structs.replace(description, outline=bare), list(tables), table_of)
+    return zlib.compress(msgspec.msgpack.encode(packed), 1)
+
+
+def unpack(data: bytes) -> Description:
+    """Decode the result of `pack`. Raises `ValueError`."""
+    try:
+        body = zlib.decompressobj().decompress(data, UNPACKED_BYTES_MAX)
+        if (version := msgspec.msgpack.decode(body, type=_Header).version) > _VERSION:
+            raise ValueError(f"found format version {version} of a newer release, expected {_VERSION}")
+        packed = msgspec.msgpack.decode(body, type=_Packed)
+        tables = [msgspec.msgpack.decode(table, type=dict[str, TagOutline]) for table in packed.tables]
+        outline = _with_tags(packed.description.outline, [tables[number] for number in packed.table_of])
+    except (zlib.error, msgspec.MsgspecError, IndexError) as error:
+        raise ValueError(f"expected the outline of a configuration: {error}") from error
+    return msgspec.structs.replace(packed.description, outline=outline)
+
+
+def _with_tags(outline: Outline, tables: list[dict[str, TagOutline]]) -> Outline:
+    devices = {
+        name: msgspec.structs.replace(device, tags=tags)
+        for (name, device), tags in zip(outline.devices.items(), tables, strict=True)
+    }
+    return msgspec.structs.replace(outline, devices=devices)

@@ -1,0 +1,129 @@
+"""Collects the change plan from the owners of state, and stores the outline for the next start."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Final
+
+from gateway.aio.threads import Worker
+from gateway.api.ports import Ports
+from gateway.change.packed import pack, unpack
+from gateway.change.plan_text import log_plan
+from gateway.config.features import InstalledFeature, features
+from gateway.core.change_plan import Change, Consequence, Impact, Plan, unchecked
+from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile
+from gateway.pipeline.plan.change_facts import describe
+from gateway.pipeline.plan.changed_names import name_consequences, removal_of
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.runtime.core import Core
+
+_log = logging.getLogger("gateway.config")
+
+FEATURE_TIMEOUT_S: Final = 30.0
+_ORDER: Final = (Impact.BLOCKED, Impact.WARNING, Impact.NOTE)
+
+
+class ChangePlanner:
+    """Compares configurations with the active one. Descriptions are passed and kept in their packed form."""
+
+    def __init__(
+        self,
+        file: AtomicFile,
+        *,
+        compiled: Callable[[], Compiled],
+        ports: Callable[[], Ports],
+        worker: Worker,
+    ) -> None:
+        self._file: Final = file
+        self._compiled: Final = compiled
+        self._ports: Final = ports
+        self._worker: Final = worker
+        self._lock: Final = asyncio.Lock()
+        self._active = b""
+        self._stored = b""
+
+    async def describe(self, compiled: Compiled) -> bytes:
+        """Return the description of a configuration."""
+        return await self._worker.run(lambda: pack(describe(compiled)))
+
+    async def plan(self, new: bytes) -> Plan:
+        """Return what a change to `new` would do now. Raises `ValueError` if it is not a description."""
+        await self.start()
+        return await self._plan(self._active, new, is_start=False)
+
+    async def start(self) -> None:
+        """Log what has changed since the previous run. Only the first call does anything."""
+        async with self._lock:
+            if self._active:
+                return
+            active = await self.describe(self._compiled())
+            try:
+                self._stored = await self._worker.run(self._file.read) or b""
+                if self._stored not in {b"", active}:
+                    log_plan(await self._plan(self._stored, active, is_start=True))
+            except (StorageError, ValueError) as error:
+                facts = {"file": str(self._file.path), "reason": str(error)}
+                _log.warning("cannot compare the configuration with that of the previous run", extra=facts)
+            self.set_active(active)
+
+    def set_active(self, description: bytes) -> None:
+        """Record the configuration that was applied, and store it in the background if it differs."""
+        self._active = description
+        if description != self._stored:
+            self._stored = description
+            write = partial(self._file.write, description)
+            self._worker.submit(write, done=lambda _: None, failed=self._on_write_failed)
+
+    def _on_write_failed(self, error: BaseException) -> None:
+        self._stored = b""
+        _log.warning("cannot save the outline of the configuration", extra={"reason": str(error)})
+
+    async def _plan(self, old: bytes, new: bytes, *, is_start: bool) -> Plan:
+        from gateway.runtime.change_owners import owners  # most runs see no change
+
+        change, entries = await self._worker.run(partial(_compare, old, new, is_start=is_start))
+        ports = self._ports()
+        for name, owner in owners(ports.host(Core), ports):
+            with _reporting_failure(name, entries):
+                entries += owner(change)
+        for feature in features().usable:
+            if feature.declared.change_plan or feature.declared.removal_warnings:
+                with _reporting_failure(feature.name, entries):
+                    async with asyncio.timeout(FEATURE_TIMEOUT_S):
+                        entries += await self._ask(feature, change)
+        return tuple(sorted(entries, key=lambda entry: _ORDER.index(entry.impact)))
+
+    async def _ask(self, feature: InstalledFeature, change: Change) -> list[Consequence]:
+        declared, entries = feature.declared, []
+        if declared.change_plan:
+            for entry in await feature.load(declared.change_plan)(self._ports(), change):
+                if not isinstance(entry, Consequence) or not isinstance(entry.impact, Impact):
+                    raise TypeError(f"found {entry!r:.80}, expected a Consequence with an Impact")
+                entries.append(entry)
+        if declared.removal_warnings and (removal := await self._worker.run(partial(removal_of, change))):
+            entries += [
+                Consequence(subject=feature.name, impact=Impact.WARNING, summary=str(text))
+                for text in await feature.load(declared.removal_warnings)(self._ports(), removal)
+            ]
+        return entries
+
+
+def _compare(old: bytes, new: bytes, *, is_start: bool) -> tuple[Change, list[Consequence]]:
+    """Do the work that grows with the number of tags. The succession caches it for the owners."""
+    after = unpack(new)
+    change = Change(unpack(old), after, is_start=is_start)
+    return change, [*after.failures, *name_consequences(change)]
+
+
+@contextlib.contextmanager
+def _reporting_failure(owner: str, entries: list[Consequence]) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001 - a failing owner must not prevent every change
+        _log.exception("cannot check the effect of a change", extra={"feature": owner})
+        entries.append(unchecked(owner, error))

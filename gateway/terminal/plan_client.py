@@ -1,0 +1,25 @@
+"""Requests the change plan for a configuration from a running gateway."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.api.change_plan import PLAN_PATH, PlanResult
+from gateway.change.packed import pack
+from gateway.core.change_plan import Plan
+from gateway.pipeline.plan.change_facts import describe
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.terminal.control_client import call
+
+PLAN_TIMEOUT_S: Final = 120.0
+
+
+def request_plan(compiled: Compiled, state: Path | None) -> Plan:
+    """Return what the configuration would do to the gateway's state. Raises `GatewayError`."""
+    missing = "the running gateway is too old to plan a change"
+    body = pack(describe(compiled))
+    response = call("POST", PLAN_PATH, state, {}, body=body, missing=missing, timeout_s=PLAN_TIMEOUT_S)
+    return msgspec.json.decode(response, type=PlanResult).plan
