@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol, runtime_checkable
 
 
 class Probation:
@@ -21,6 +21,10 @@ class Probation:
         """Call `callback` in the event loop after each probation, once the final configuration is active."""
         self._callbacks.append(callback)
 
+    def remove_callback(self, callback: Callable[[], None]) -> None:
+        """Undo `on_end`, for a service that stops."""
+        self._callbacks[:] = [other for other in self._callbacks if other != callback]
+
     def begin(self) -> None:
         """Suspend deletions."""
         self.is_active = True
@@ -29,5 +33,14 @@ class Probation:
         """Allow deletions again."""
         if self.is_active:
             self.is_active = False
-            for callback in self._callbacks:
+            for callback in tuple(self._callbacks):
                 callback()
+
+
+@runtime_checkable
+class ObservesProbation(Protocol):
+    """A document source or destination whose settings make it delete stored data."""
+
+    def set_probation(self, probation: Probation) -> None:
+        """Receive the gateway's probation, before the start."""
+        ...

@@ -32,7 +32,9 @@ REPLACED_SUFFIX: Final = ".before-"  # suffix, followed by a timestamp, of files
 AUDIT_RESERVE: Final = "audit-reserve"  # reserved space for the document audit on a full disk
 JOURNAL: Final = "journal"
 FIRST_EPOCH: Final = "first-epoch"  # in the journal directory: tells a restore that the journal began anew
-RENAMED_UPLINKS: Final = "renamed-uplinks"  # maps renamed rules to the rules whose backlog they inherit
+RENAMED_UPLINKS: Final = "renamed-uplinks"  # the uplink or server for which each backlog waits
+EARLIER_TAGS: Final = "earlier-tags"  # the devices and tags as they were when waiting values were accepted
+RETAINED: Final = "retained"  # has a file for each MQTT uplink, with its retained topics
 PUBLISH_RULES: Final = "publish-rules"  # settings with which the backlog of a removed rule is delivered
 BACKLOG_AT_STOP: Final = "backlog-at-stop"  # backlog of each journal directory at shutdown
 DOCUMENT_ROUTING: Final = "document-routing"  # lets documents be rerouted after a rollback
@@ -157,6 +159,7 @@ def is_gateway_data(name: str) -> bool:
             RESET_REQUEST,
             AUDIT_RESERVE,
             BACKLOG_AT_STOP,
+            OUTLINE,
             DOCUMENT_ROUTING,
         }
         and STAGED not in name

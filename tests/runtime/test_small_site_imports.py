@@ -19,6 +19,8 @@ NEEDED_OF_FEATURES = {
         f"gateway.features.alarms.{name}"
         for name in ("compiling", "loss_alarm", "restored_alarms", "system_alarms", "system_faults")
     ),
+    # An update may be on probation even if its configuration has no `fleet` section.
+    *(f"gateway.fleet.{name}" for name in ("locations", "trials")),
     # Every site has the service `analyze`.
     *(f"gateway.features.forecasts.{name}" for name in ("api", "config", "service")),
 }

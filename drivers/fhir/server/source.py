@@ -27,6 +27,7 @@ from gateway.config.document_models import SourceModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import DocumentIntake
 from gateway.core.errors import StorageError
+from gateway.core.probation import Probation
 
 _log = logging.getLogger("gateway.documents")
 T = TypeVar("T")
@@ -49,6 +50,18 @@ class FhirServer:
         self._clock: Final = clock or current_environment().clock
         self._thread: Final = DetachedWorker("documents-fhir-server")
         self._state = Path("state")
+        self._probation = Probation()
+        self._has_final_limits = False
+
+    def set_probation(self, probation: Probation) -> None:
+        """See `ObservesProbation.set_probation`."""
+        self._probation = probation
+
+    def _set_limits(self, store: ResourceStore) -> None:
+        """Store the configured limits. On probation, none is lowered. Blocks."""
+        is_final = not self._probation.is_active
+        store.set_limits(keep_ns=self._model.keep_ns, size_max=self._model.max_bytes, may_lower=is_final)
+        self._has_final_limits = is_final
 
     def set_state_dir(self, state: Path) -> None:
         """Set the state directory. See `KeepsFiles.set_state_dir`."""
@@ -58,8 +71,7 @@ class FhirServer:
         """Open the store and serve requests until cancelled. See `DocumentSource.run`."""
         model, store = self._model, await self._retry(self._open_store)
         try:
-            set_limits = partial(store.set_limits, keep_ns=model.keep_ns, size_max=model.max_bytes)
-            await self._retry(lambda: self._thread.run(set_limits))
+            await self._retry(lambda: self._thread.run(partial(self._set_limits, store)))
             writes = ResourceWrites(store, thread=self._thread, intake=intake, clock=self._clock)
             await self._retry(writes.catch_up)
             access = AccessControl(model, self._clock)
@@ -152,6 +164,8 @@ class FhirServer:
         while True:
             now_ns, before = self._clock.wall_ns(), reason
             try:
+                if not self._has_final_limits and not self._probation.is_active:
+                    await self._thread.run(partial(self._set_limits, store))
                 await self._thread.run(partial(store.remove_old, now_ns))
                 await writes.catch_up()
                 requests.last_error = reason = ""

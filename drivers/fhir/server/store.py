@@ -88,9 +88,12 @@ class ResourceStore:
         """Close the database."""
         self._database.close()
 
-    def set_limits(self, *, keep_ns: int, size_max: int) -> None:
+    def set_limits(self, *, keep_ns: int, size_max: int, may_lower: bool = True) -> None:
         """Set the retention time and the maximum total size of resources."""
         with self._change():
+            stored = self._database.execute("SELECT * FROM limits").fetchone()
+            if stored and not may_lower:
+                keep_ns, size_max = max(keep_ns, stored[0]), max(size_max, stored[1])
             self._database.execute("DELETE FROM limits")
             self._database.execute("INSERT INTO limits VALUES (?, ?)", (keep_ns, size_max))
 

@@ -61,6 +61,7 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         "has_inputs": _has_inputs(status),
         "first_steps": _first_steps(request, status),
         "findings": findings,
+        "health_notices": status.get("health", {}).get("notices", ()),
         "losses": status.get("losses", ()),
         "receivers": status.get("receivers", ()),
         "drop_reasons": {reason.value: reason.description for reason in DropReason},

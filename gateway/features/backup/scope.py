@@ -31,6 +31,9 @@ OPERATING_DATA: Final[dict[str, tuple[str, ...]]] = {
     _DELIVERY: (
         names.RENAMED_UPLINKS,
         names.PUBLISH_RULES,
+        names.EARLIER_TAGS,
+        names.RETAINED,
+        names.OWNERLESS,
         names.LOSSES,
         names.UNSAVED_LOSSES,
         "budgets",

@@ -72,6 +72,8 @@ FEATURE: Final = Feature(
     },
     command_hooks="cli.hooks:Hooks",
     services=(ServiceEntry(name="documents", section="documents"),),
+    change_facts="changes:facts",
+    change_plan="changes:consequences",
     probes="probes:ends",
     connections="connection_tests:connections",
 )

@@ -24,6 +24,7 @@ from gateway.core.driver import KeepsFiles
 from gateway.core.errors import StorageError
 from gateway.core.formatting import format_count
 from gateway.core.metrics import Family
+from gateway.core.probation import ObservesProbation, Probation
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
@@ -56,6 +57,8 @@ from gateway.pipeline.plan.document_kinds import DocumentKinds
 
 STOP_TIMEOUT_S: Final = 0.3  # stop timeout for each source and destination
 _FOR_DESTINATION: Final = " for destination "  # stored with the backlog at a stop
+# for a start on probation, at which the previous limits are unknown
+_KEEP_ALL: Final = DocumentSettings(keep_ns=1 << 62, max_bytes=1 << 50)
 TASK: Final = "documents"
 TRAIL_TASK: Final = "audit of documents"
 
@@ -74,12 +77,14 @@ class Documents(Service[DocumentsSpec]):
         run_in_thread: RunInThread,
         types: Mapping[str, DocumentKind],
         publish: Publish,
+        probation: Probation | None = None,
     ) -> None:
         """`journal` is the journal's directory. `types` has the parser of each document type.
 
         `publish` sends a message through an uplink.
         """
         self._publish: Final = publish
+        self._probation: Final = probation or Probation()
         self._state: Final = state
         self._filesystem: Final = filesystem
         self._journal: Final = journal
@@ -106,14 +111,16 @@ class Documents(Service[DocumentsSpec]):
     async def start(self, section: DocumentsSpec) -> None:
         """Recover the documents on disk, then start receiving and sending."""
         await self._audit.open()
+        settings = DocumentSettings(keep_ns=section.keep_ns, max_bytes=section.max_bytes)
         service = DocumentService(
             self._journal,
             clock=self._clock,
-            settings=DocumentSettings(keep_ns=section.keep_ns, max_bytes=section.max_bytes),
+            settings=_KEEP_ALL if self._probation.is_active else settings,
             trail=self._trail,
         )
         await service.start(_destinations(section), routes_of(section))
         self._service = service
+        self._probation.on_end(self._apply_limits)
         self._requests = DocumentRequests(
             service,
             audit=self._audit,
@@ -152,10 +159,23 @@ class Documents(Service[DocumentsSpec]):
             await self._stop_destination(name)
         async with self._rollback.switching(service, self._build_routing(section)):
             service.reload(_destinations(section), routes_of(section))
-            service.require_open()[0].set_limits(keep_ns=section.keep_ns, max_bytes=section.max_bytes)
+            self._apply_limits(section)
             self._translations.use(section, self._patients.register)
             await self._activate(section, *created)
         return True
+
+    def _apply_limits(self, section: DocumentsSpec | None = None) -> None:
+        """Apply the limits of a section, by default the active one. On probation, none is lowered."""
+        section = section or self._spec
+        if section is None or self._service is None:
+            return
+        store, keep_ns, max_bytes = self._service.require_open()[0], section.keep_ns, section.max_bytes
+        if self._probation.is_active:
+            keep_ns, max_bytes = (
+                max(keep_ns, store.settings.keep_ns),
+                max(max_bytes, store.settings.max_bytes),
+            )
+        store.set_limits(keep_ns=keep_ns, max_bytes=max_bytes)
 
     def _build_routing(self, section: DocumentsSpec) -> Routed:
         routes = routes_of(section)
@@ -166,6 +186,7 @@ class Documents(Service[DocumentsSpec]):
         """Stop the service, sources first, so that nothing is accepted after the destinations
         have stopped.
         """
+        self._probation.remove_callback(self._apply_limits)
         for name in list(self._sources):
             await self._stop_source(name)
         for name in list(self._destinations):
@@ -265,6 +286,8 @@ class Documents(Service[DocumentsSpec]):
         for transport in [*transports, *(destination.transport for destination in destinations.values())]:
             if isinstance(transport, KeepsFiles):
                 transport.set_state_dir(self._state)
+            if isinstance(transport, ObservesProbation):
+                transport.set_probation(self._probation)
             if isinstance(transport, ParsingDestination):
                 transport.set_parsers(self._types)
         return sources, destinations
@@ -441,4 +464,5 @@ def create(ports: Ports) -> Documents:
         run_in_thread=ports.run_in_thread,
         types=DocumentKinds(),
         publish=ports.host(UplinkMessages).publish,
+        probation=ports.host(Probation),
     )

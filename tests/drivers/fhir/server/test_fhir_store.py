@@ -225,6 +225,13 @@ def test_a_change_of_tags_and_profiles_is_a_new_version(store: ResourceStore) ->
     assert search_ids(store, "Device?_tag=x") == ["1"]
 
 
+def test_limits_are_not_lowered_on_probation(store: ResourceStore) -> None:
+    store.set_limits(keep_ns=1000, size_max=1_000_000)
+    store.set_limits(keep_ns=50, size_max=1, may_lower=False)
+    store.remove_old(52)
+    assert search_ids(store, "Patient")
+
+
 def test_old_resources_expire_without_new_writes(store: ResourceStore) -> None:
     store.set_limits(keep_ns=50, size_max=1_000_000)
     store.remove_old(52)
