@@ -14,13 +14,14 @@ from gateway.aio.environment import current_environment
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.client.served_columns import stale_after
+from gateway.config.field_points import FieldPoints
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
 from gateway.core.service import Part
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
-from gateway.disk.state_directory import PUBLISH_RULES, PULSES, RENAMED_UPLINKS
+from gateway.disk.state_directory import EARLIER_TAGS, PUBLISH_RULES, PULSES, RENAMED_UPLINKS
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
@@ -29,18 +30,19 @@ from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.commands.write_tracker import WriteTracker
 from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.delivery.earlier_tags import EarlierTags
 from gateway.pipeline.delivery.ledger import Ledger
 from gateway.pipeline.delivery.losses import LossRegister
-from gateway.pipeline.delivery.renamed import RenamedStreams
 from gateway.pipeline.delivery.server_event_log import ServerEventLog
+from gateway.pipeline.delivery.stored_consumers import StoredConsumers
 from gateway.pipeline.delivery.stored_rules import StoredRules
-from gateway.pipeline.flow.counters import SPANS, Count, CounterFile
+from gateway.pipeline.flow.counters import SPANS, CounterFile
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.service import Subscription
 from gateway.pipeline.flow.staleness import Staleness
 from gateway.pipeline.plan.compiled import Compiled
-from gateway.pipeline.plan.subscriptions import LANES
+from gateway.runtime.calculated_state import CalculatedState
 from gateway.runtime.discarded_values import DiscardedValues
 from gateway.runtime.links import Links
 from gateway.runtime.pulse_store import StoredPulses
@@ -120,15 +122,18 @@ class Core:
         self.links.find_readings_with(self._find_reading)
         self.links.find_image_with(lambda: self.hub.image)
         self.links.find_clock_warnings_with(self.hub.source_times.warnings)
+        consumers = StoredConsumers(AtomicFile(filesystem, state / RENAMED_UPLINKS), reading)
         self.deliveries: Final = Deliveries(
             journal=store.journal,
             hub=self.hub,
             reading=reading,
             least_buffer_bytes=store.min_buffer_bytes,
             spool=store.spool,
-            renamed=RenamedStreams(AtomicFile(store.filesystem, state / RENAMED_UPLINKS), reading),
+            consumers=consumers,
+            earlier_tags=EarlierTags(AtomicFile(filesystem, state / EARLIER_TAGS), reading),
+            probation=store.probation,
             stored=StoredRules(AtomicFile(store.filesystem, state / PUBLISH_RULES), reading),
-            ledger=Ledger(store.journal, store.spool, losses),
+            ledger=Ledger(store.journal, store.spool, losses, consumers.label),
             fail=fail,
         )
         self.commands: Final = CommandDispatcher(
@@ -154,21 +159,19 @@ class Core:
             clock=site_clock,
             run_in_thread=run_in_thread,
             launch=launch,
+            ownerless=store.ownerless,
         )
         self.overrides.open()
         gatekeeper.inhibition = self.overrides.rejection_reason
         make_counter_store = partial(CounterStore, clock=clock, run_in_thread=run_in_thread, launch=launch)
-        self._counters: Final = make_counter_store(CounterFile(filesystem, state))
-        self._spans: Final = make_counter_store(CounterFile(filesystem, state, SPANS))
-        self.windows: TimeWindows | None = None
         self._journal = store.journal
-        segments = [segment for lane in LANES for segment in store.journal.segments(lane)[-2:]]
-        # time of the previous run's last record
-        self._stopped_ns = max([segment.last_time_ns for segment in segments], default=0)
-        self._counts: Iterable[Count] = (
-            *self._counters.read(),
-            *self._spans.read(),
-        )  # saved counts, held until the tags that resume from them exist
+        self._calculated: Final = CalculatedState(
+            hub=self.hub,
+            store=store,
+            clock=clock,
+            counters=make_counter_store(CounterFile(filesystem, state)),
+            spans=make_counter_store(CounterFile(filesystem, state, SPANS)),
+        )
 
     def busy_devices(self) -> set[str]:
         """Return the devices with a command whose sender still waits for the response."""
@@ -188,7 +191,7 @@ class Core:
         """
         site, layouts = compiled.site, compiled.layouts
         self.deliveries.set_site(site, compiled.journal_layouts)
-        self._journal.set_copies(compiled.history_copies)
+        self._journal.set_copies(self.deliveries.in_journal(compiled.history_copies))
         streams: list[Subscription] = [
             *self.deliveries.streams(),
             *((stream, ()) for stream in compiled.history),
@@ -203,45 +206,16 @@ class Core:
         policies = self.links.time_policies()
         self.hub.source_times.configure(policies, self.hub.image)
         self.hub.staleness = Staleness(stale_after(site, filter(self.hub.image.has, policies)))
-        counts, self._counts = self._counts, ()
-        self.hub.set_calculated_tags(compiled.virtual, counts)
-        stopped_ns, self._stopped_ns = self._stopped_ns, 0
-        self.windows = self._windows(compiled, counts, stopped_ns)
-        self.hub.set_windows(self.windows)
+        self._calculated.apply(compiled, self.overrides.configure(FieldPoints(site)))
         self.hub.set_resettable_counters(self.server_events.resettable_counters(compiled.tallies))
         self.overrides.apply_to_hub()
         self.commands.set_rules(site, layouts, compiled.writables)
         self.hub.pace.has_command_rules = bool(site.commands)
 
-    def _windows(self, compiled: Compiled, counts: Iterable[Count], stopped_ns: int) -> TimeWindows | None:
-        if compiled.windows is None:
-            return None
-        from gateway.pipeline.windows.engine import TimeWindows
-
-        clock = self._clock
-        now_ns = clock.monotonic_ns()
-        is_sure = compiled.site.journal.unsynchronised != "mark" or clock.is_synchronised()
-        windows = TimeWindows(
-            compiled.windows,
-            wall_ns=clock.wall_ns(),
-            monotonic_ns=now_ns,
-            is_sure=is_sure,
-            counts=counts,
-            stopped_ns=stopped_ns,
-            epoch=self._journal.epoch,
-        )
-        if self.windows is not None:
-            windows.adopt(self.windows, now_ns)
-        return windows
-
-    def _follow_clock(self) -> None:
-        """Apply a clock step to the windows, so that their spans are not saved with outdated times."""
-        clock = self._clock
-        if self.windows is not None and self.windows.is_clock_stepped(clock.wall_ns(), clock.monotonic_ns()):
-            self.hub.on_clock_step()
-
-    def _window_states(self) -> Iterable[Count]:
-        return () if self.windows is None else self.windows.states_to_save(self._clock.monotonic_ns)
+    @property
+    def windows(self) -> TimeWindows | None:
+        """The engine of the time-window tags, if it is needed."""
+        return self._calculated.windows
 
     @property
     def parts(self) -> Mapping[str, Part]:
@@ -267,20 +241,14 @@ class Core:
         for device in self.hub.source_times.devices_to_read():
             self.links.read_now(device)
         self.overrides.expire()
-        self._follow_clock()
-        self._counters.maintain(self.hub.counts)
-        if self.windows is not None:
-            self._spans.save_soon(self.windows.pop_finished_ns())
-        self._spans.maintain(self._window_states)
+        self._calculated.maintain()
         self.server_events.maintain()
 
     async def stop(self) -> None:
         """Stop the links, save the counters and server events, and flush the journal."""
         self.written.close()
         await self.links.stop(timeout_s=LINKS_STOP_S)
-        self._follow_clock()
-        await self._counters.close(self.hub.counts)
-        await self._spans.close(self._window_states)
+        await self._calculated.close()
         await self.server_events.save()
         self._store.flush()
 

@@ -12,10 +12,10 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.field_points import FieldPoint
 from gateway.core.point import Value
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, OverrideValue, mark_substituted
 from gateway.pipeline.translate.payload import rfc3339
 
 INTERVENTIONS_MAX: Final = 1000  # active at once; more than this suggests a runaway program
@@ -33,7 +33,7 @@ class Kind(enum.Enum):
 class Intervention(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A manual override of one tag."""
 
-    tag: str  # device/tag
+    tag: str  # the identity of the tag
     kind: Kind
     value: bool | int | float | str | None = None  # the substituted value, for SUBSTITUTED
     by: str
@@ -41,6 +41,8 @@ class Intervention(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     since_ns: int
     until_ns: int | None = None  # expiry by the gateway's wall clock; None means until released
     is_time_uncertain: bool = False  # `until_ns` is from a clock that was not synchronised
+    unit: str = ""  # of `value`
+    places: tuple[FieldPoint, ...] = ()  # where the tag has been since a block or inhibit began, oldest first
 
     @property
     def overrides_value(self) -> bool:
@@ -51,10 +53,6 @@ class Intervention(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     def blocks_commands(self) -> bool:
         """Whether the override blocks commands to the tag."""
         return self.kind is not Kind.SUBSTITUTED
-
-    def value_and_quality(self) -> OverrideValue:
-        """Return the value and quality that the tag shows. Valid only if `overrides_value`."""
-        return OUT_OF_SERVICE if self.kind is Kind.OUT_OF_SERVICE else mark_substituted(self.value)
 
     def describe(self) -> str:
         """Return a description such as `inhibited by anna since 2026-05-01T07:00:00Z: valve is open`."""
@@ -69,7 +67,7 @@ def format_time(time_ns: int) -> str:
 
 
 class Interventions:
-    """An immutable collection of the active overrides, by tag.
+    """An immutable collection of the active overrides, by identity.
 
     `with_added` and `without` return modified copies.
     """
@@ -112,23 +110,6 @@ class Interventions:
         return Interventions(
             intervention for key, intervention in self._by_key.items() if key not in left_out
         )
-
-    def overridden_values(self) -> dict[str, OverrideValue]:
-        """Return the value and quality of each tag whose value is overridden."""
-        return {
-            intervention.tag: intervention.value_and_quality()
-            for intervention in self._by_key.values()
-            if intervention.overrides_value
-        }
-
-    def rejection_reason(self, tag: str) -> str:
-        """Return why writes to a tag are blocked, or "" if they are not."""
-        blocking = (
-            [intervention for intervention in self.for_tag(tag) if intervention.blocks_commands]
-            if self._by_key
-            else []
-        )
-        return f"{tag} is {blocking[-1].describe()}" if blocking else ""
 
 
 class InterventionFile:

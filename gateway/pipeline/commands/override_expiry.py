@@ -43,6 +43,11 @@ class OverrideExpiry:
         if override.until_ns is not None:
             self._ends[override] = _End(self._clock.monotonic_ns() + override.until_ns - override.since_ns)
 
+    def copy(self, old: Intervention, new: Intervention) -> None:
+        """Give the updated form of an override the same end."""
+        if old in self._ends:
+            self._ends[new] = self._ends[old]
+
     def retain(self, active: Iterable[Intervention]) -> None:
         """Remove all overrides other than the given ones."""
         self._ends = {override: self._ends[override] for override in active if override in self._ends}

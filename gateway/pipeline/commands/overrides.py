@@ -13,12 +13,14 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.field_points import FieldPoints
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.point import Point, Value
-from gateway.core.service import Part
+from gateway.core.service import Part, ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.ownerless import Ownerless
 from gateway.pipeline.commands.audit import Audit, InterventionRecord
 from gateway.pipeline.commands.interventions import (
     INTERVENTIONS_MAX,
@@ -30,7 +32,9 @@ from gateway.pipeline.commands.interventions import (
     is_substitutable,
 )
 from gateway.pipeline.commands.override_expiry import OverrideExpiry
+from gateway.pipeline.commands.override_targets import OverrideTargets, Target
 from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.overrides import OverrideValue
 from gateway.pipeline.translate.command_value import InvalidPayloadError, value_from_text
 from gateway.pipeline.translate.payload import rfc3339
 from gateway.pipeline.views.interventions import (
@@ -58,6 +62,7 @@ ACTIVE_OVERRIDES: Final = Bound(
     lost="refused",
 )
 GATEWAY: Final = "gateway"  # actor recorded in the audit when an override expires
+_WAY_OUT: Final = "run `gateway release --all`, then set the overrides that are still needed"
 _REDATE_RETRY_NS: Final = 60_000_000_000
 _KINDS: Final = {
     "substitute": Kind.SUBSTITUTED,
@@ -86,7 +91,11 @@ class ManualOverrides(Part):
         clock: Clock,
         run_in_thread: RunInThread,
         launch: Launch,
+        ownerless: Ownerless | None = None,
     ) -> None:
+        self._ownerless = ownerless
+        self._targets = OverrideTargets(None, self._point)
+        self._stored: tuple[Intervention, ...] = ()  # the contents of the file
         self._file = file
         self._audit = audit
         self._hub = hub
@@ -108,7 +117,9 @@ class ManualOverrides(Part):
         """
         try:
             self._active = self._file.read()
-            self._expiry.restore(self._active.all())
+            self._stored = self._active.all()
+            self._expiry.restore(self._stored)
+            self._targets.activate(self._stored)
         except StorageError as error:
             self.load_error = str(error)
             _log.error(
@@ -118,23 +129,62 @@ class ManualOverrides(Part):
         if self._active:
             _log.warning("manual overrides are active", extra={"tags": len(self._active)})
 
+    def configure(self, points: FieldPoints) -> dict[str, OverrideValue]:
+        """Find the overrides' tags in the hub's new configuration, and return the overridden values."""
+        self._targets = OverrideTargets(points, self._point)
+        self._targets.activate(self._active.all())
+        self._activate(self._active)
+        return self._targets.overridden_values()
+
+    def _activate(self, interventions: Interventions) -> None:
+        active = list(map(self._targets.with_current_place, interventions.all()))
+        for old, new in zip(interventions.all(), active, strict=True):
+            self._expiry.copy(old, new)
+        self._active = Interventions(active)
+        self._targets.activate(active)
+        if self._ownerless is not None:
+            identities = [
+                item.tag for item, target in self.targets() if not (target.names or item.blocks_commands)
+            ]
+            self._ownerless.report("substitute values", identities, self._discard)
+
+    def _discard(self, identities: frozenset[str]) -> None:
+        expired = [item for item in self._active.all() if item.tag in identities and not item.blocks_commands]
+        self._launch("expire overrides", self._release_expired(expired))
+
+    def _point(self, name: str) -> Point | None:
+        return self._hub.image.point(*name.split("/"))
+
+    def targets(self) -> list[tuple[Intervention, Target]]:
+        """Return the active overrides, each with its tags."""
+        return [(override, self._targets.of(override)) for override in self._active.all()]
+
+    def health(self) -> ServiceHealth:
+        """Report an unreadable file, and overrides that have lost their tag."""
+        warning = f"all commands are rejected: {self.load_error}; {_WAY_OUT}"
+        return ServiceHealth(
+            warnings=(warning,) if self.load_error else (),
+            notices=tuple(self._targets.notices()),
+            names_itself=True,
+        )
+
     def apply_to_hub(self) -> None:
         """Apply the overridden values to the hub.
 
         Call it after each reload, because tags may have changed.
         """
-        self._hub.override(self._active.overridden_values())
+        self._hub.override(self._targets.overridden_values())
 
     def rejection_reason(self, target: str) -> str:
         """Return why writes to a tag are blocked now, or "" if they are not."""
         if self.load_error:
             reason = f"cannot determine whether {target} is inhibited ({self.load_error})"
             return f"{reason}; run `gateway release --all` to clear this"
-        return self._active.rejection_reason(target)
+        return self._targets.rejection_reason(target)
 
     def for_tag(self, tag: str) -> tuple[Intervention, ...]:
-        """Return the active overrides of one tag."""
-        return self._active.for_tag(tag)
+        """Return the active overrides that are listed for one tag."""
+        return tuple([item for item in self._targets.for_tag(tag) if tag in self._targets.of(item).names])
 
     def status(self) -> tuple[InterventionView, ...]:
         """Return the active overrides for the status."""
@@ -151,13 +201,14 @@ class ManualOverrides(Part):
         active = self._active.all()
         if expired := list(filter(self._expiry.has_expired, active)):
             self._launch("expire overrides", self._release_expired(expired))
-        elif self._clock.monotonic_ns() >= self._redate_ns and any(
-            self._expiry.correction_ns(intervention) is not None for intervention in active
+        elif self._clock.monotonic_ns() >= self._redate_ns and (
+            active != self._stored
+            or any(self._expiry.correction_ns(intervention) is not None for intervention in active)
         ):
             self._launch("redate overrides", self._redate())
 
     async def _redate(self) -> None:
-        """Store the end times by the clock as it is now set, because a restart depends on them."""
+        """Store new places, and the end times by the clock as it is now set. A restart depends on both."""
         async with self._lock:
             try:
                 await self._change(Interventions(map(self._expiry.redate, self._active.all())), [])
@@ -171,7 +222,12 @@ class ManualOverrides(Part):
 
     def active_interventions(self) -> InterventionList:
         """Return all active overrides."""
-        return InterventionList(interventions=tuple(map(self._view, self._active.all())))
+        views = [
+            self._view(override, name)
+            for override, target in self.targets()
+            for name in target.names or (override.tag,)
+        ]
+        return InterventionList(interventions=tuple(views))
 
     def execute(
         self,
@@ -203,13 +259,13 @@ class ManualOverrides(Part):
             on_rejected(500, "internal error; see the gateway's log for details")
             raise
         else:
-            active = self._active.all() if request.tag == EVERY_TAG else self._active.for_tag(request.tag)
-            done(InterventionList(interventions=tuple(map(self._view, active))))
+            views = [self._view(override, request.tag) for override in self.for_tag(request.tag)]
+            done(InterventionList(interventions=tuple(views)))
 
     async def _add(self, request: OverrideRequest) -> None:
         if self.load_error:
             raise _OverrideRejectedError(409, f"{self.load_error}; run `gateway release --all` first")
-        point = self._hub.image.point(*request.tag.split("/"))
+        point = self._point(request.tag)
         if point is None:
             raise _OverrideRejectedError(404, f"unknown tag {request.tag}")
         if any(layout.device == point.device for layout in self._hub.supplied):
@@ -222,7 +278,8 @@ class ManualOverrides(Part):
             raise _OverrideRejectedError(409, f"{request.tag} is read-only: there is no control to inhibit")
         now_ns = self._clock.wall_ns()
         new = Intervention(
-            tag=request.tag,
+            tag=self._targets.identity(request.tag),
+            unit="" if request.value is None else point.unit,
             kind=kind,
             value=_value(point, request.value) if request.value is not None else None,  # type: ignore[arg-type]  # `_value` never returns bytes
             by=request.by,
@@ -231,15 +288,24 @@ class ManualOverrides(Part):
             until_ns=None if request.for_ns is None else now_ns + request.for_ns,
             is_time_uncertain=request.for_ns is not None and not self._clock.is_synchronised(),
         )
+        for replaced in self._active.replaced_by(new) if new.blocks_commands else ():
+            new = msgspec.structs.replace(new, places=replaced.places)
+        new = self._targets.with_current_place(new)
         interventions = self._active.with_added(new)
         if len(interventions) > INTERVENTIONS_MAX:
             self._overflows += 1
             raise _OverrideRejectedError(409, f"too many manual overrides: the limit is {INTERVENTIONS_MAX}")
         self._expiry.start(new)
-        await self._change(interventions, [_line(new, new.kind.value, by=new.by, why=new.why, now_ns=now_ns)])
+        await self._change(
+            interventions, [_line(request.tag, new, new.kind.value, by=new.by, why=new.why, now_ns=now_ns)]
+        )
 
     async def _release(self, request: OverrideRequest) -> None:
-        released = self._active.all() if request.tag == EVERY_TAG else self._active.for_tag(request.tag)
+        released = (
+            self._active.all() if request.tag == EVERY_TAG else self._targets.releasable_as(request.tag)
+        )
+        if not released and (reason := self._targets.rejection_reason(request.tag)):
+            raise _OverrideRejectedError(409, f"{reason}; release that tag instead")
         if not released and not (self.load_error and request.tag == EVERY_TAG):
             reason = (
                 "no manual overrides are active"
@@ -273,7 +339,14 @@ class ManualOverrides(Part):
     ) -> None:
         now_ns = self._clock.wall_ns()
         lines = [
-            _line(intervention, f"released from {intervention.kind.value}", by=by, why=why, now_ns=now_ns)
+            _line(
+                self._targets.name(intervention),
+                intervention,
+                f"released from {intervention.kind.value}",
+                by=by,
+                why=why,
+                now_ns=now_ns,
+            )
             for intervention in released
         ]
         if self.load_error:
@@ -296,23 +369,25 @@ class ManualOverrides(Part):
                 undone = msgspec.structs.replace(line, did=f"not {line.did}: it could not be stored")
                 await self._run_in_thread(partial(self._audit.intervene, undone))
             raise
-        self._active = interventions
-        self._expiry.retain(interventions.all())
+        self._stored = interventions.all()
+        self._activate(interventions)
+        self._expiry.retain(self._active.all())
         self.apply_to_hub()
         for line in lines:
             action = ACTION_LABELS.get(line.did, line.did)
             _log.warning("manual override changed", extra={"tag": line.tag, "action": action, "by": line.by})
 
-    def _view(self, intervention: Intervention) -> InterventionView:
+    def _view(self, intervention: Intervention, name: str) -> InterventionView:
+        shown = self._targets.substitute(intervention)
         return InterventionView(
-            tag=intervention.tag,
+            tag=name,
             kind=intervention.kind.value,
-            value=intervention.value,
+            value=shown if isinstance(shown, int | float) else intervention.value,
             by=intervention.by,
             why=intervention.why,
             since=format_time(intervention.since_ns),
             until=None if intervention.until_ns is None else format_time(intervention.until_ns),
-            is_known=self._hub.image.point(*intervention.tag.split("/")) is not None,
+            is_known=bool(self._targets.of(intervention).names),
         )
 
 
@@ -328,11 +403,13 @@ def _value(point: Point, text: str) -> Value:
     return value
 
 
-def _line(intervention: Intervention, did: str, *, by: str, why: str, now_ns: int) -> InterventionRecord:
+def _line(
+    name: str, intervention: Intervention, did: str, *, by: str, why: str, now_ns: int
+) -> InterventionRecord:
     return InterventionRecord(
         time=rfc3339(now_ns) or str(now_ns),
         by=by,
-        tag=intervention.tag,
+        tag=name,
         did=did,
         value=intervention.value,
         why=why,

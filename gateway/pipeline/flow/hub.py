@@ -276,10 +276,15 @@ class Hub:
             for layout, block in blocks.items()
         }
 
-    def set_calculated_tags(self, plan: VirtualPlan, counts: Iterable[Count] = ()) -> None:
+    def set_calculated_tags(
+        self,
+        plan: VirtualPlan,
+        counts: Iterable[Count] = (),
+        overrides: Mapping[str, OverrideValue] | None = None,
+    ) -> None:
         """Set the calculated tags; call after `connect`. Unchanged ones keep their state.
 
-        `counts` holds the values saved before a restart.
+        `counts` holds the saved state. `overrides` replaces the active overrides, whose names are outdated.
         """
         counts = tuple(counts)
         self.source_times.restore(counts)
@@ -290,7 +295,7 @@ class Hub:
             self._virtual.adopt(before, self.image)
             if self._manual_values:
                 # apply overrides before anything is calculated from those tags
-                self.override(self._manual_values)
+                self.override(self._manual_values if overrides is None else overrides)
             if not self.is_blocked():
                 for derived in self._virtual.initial_values(
                     self._clock.wall_ns(), self._clock.monotonic_ns()

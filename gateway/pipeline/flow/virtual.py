@@ -13,7 +13,7 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Value
 from gateway.core.quality import BAD, INVALID, NOT_YET_READ, STALE, UNCERTAIN, Quality, of_value, worst
 from gateway.pipeline.flow.batch_rows import columns_of
-from gateway.pipeline.flow.counters import Count, initial_value, signature_of
+from gateway.pipeline.flow.counters import Count, count_of, initial_value
 from gateway.pipeline.flow.expressions import CLASSES
 from gateway.pipeline.flow.image import Image, stale_after_ns
 from gateway.pipeline.flow.virtual_memory import Memory, Sample
@@ -24,7 +24,7 @@ from gateway.pipeline.flow.virtual_parts import (
     UpdateContext,
     UpdateSteps,
 )
-from gateway.pipeline.flow.virtual_plan import Source, VirtualPlan
+from gateway.pipeline.flow.virtual_plan import Source, VirtualPlan, VirtualPoint
 
 if TYPE_CHECKING:
     from gateway.pipeline.flow.detectors import DetectorRunner
@@ -73,9 +73,8 @@ class VirtualTags:
             for point in plan.points
         ]
         for tag in self._tags:
-            saved = self._counts.get(tag.point.shown.point.name) if tag.detector is not None else None
-            if saved is not None and tag.detector is not None and saved.of == signature_of(tag.point):
-                tag.detector.restore(str(saved.value))
+            if tag.detector is not None and (saved := initial_value(tag.point, self._counts)) is not None:
+                tag.detector.restore(str(saved))
         self._detectors = [(tag, tag.detector) for tag in self._tags if tag.detector is not None]
         self._arrange()
         self._due_ns: dict[str, int] = {
@@ -127,14 +126,12 @@ class VirtualTags:
         """
         counts: list[Count] = []
         for tag in self._tags:
-            name = tag.point.shown.point.name
             if tag.detector is not None:
-                counts.append(Count(name, signature_of(tag.point), tag.detector.saved_state()))
+                counts.append(count_of(tag.point, tag.detector.saved_state()))
             if "prev" in tag.point.names:
-                of = signature_of(tag.point)
                 value = initial_value(tag.point, self._counts) if tag.memory is None else tag.memory.result
                 if isinstance(value, bool | int | float | str):
-                    counts.append(Count(name, of, value))
+                    counts.append(count_of(tag.point, value))
         return counts
 
     def adopt(self, other: VirtualTags | None, image: Image) -> None:
@@ -155,10 +152,10 @@ class VirtualTags:
 
     def _copy_state(self, other: VirtualTags) -> None:
         self._counts = {count.tag: count for count in other.counts()} | self._counts
-        previous_tags = {tag.point.shown.point.name: tag for tag in other._tags}
+        previous_tags = {_reload_key(tag.point): tag for tag in other._tags}
         for tag in self._tags:
-            before = previous_tags.get(tag.point.shown.point.name)
-            if before is not None and signature_of(before.point) == signature_of(tag.point):
+            before = previous_tags.get(_reload_key(tag.point))
+            if before is not None:
                 tag.copy_state_from(before)
                 self._values[tag.place] = other._values[before.place]
                 self._quality[tag.place] = other._quality[before.place]
@@ -555,6 +552,14 @@ class VirtualTags:
             time_quality=doubts,
             is_retained=context.is_retained,
         )
+
+
+def _reload_key(point: VirtualPoint) -> tuple[object, ...]:
+    """Return what must be equal for a tag to continue without interruption. Others start from `counts`."""
+    key, shown = point.key, point.shown
+    if key is None:
+        return shown.point.name, shown.expression.source
+    return key.identity, key.signature, key.units, shown.point.unit
 
 
 def _is_same(before: Batch | None, now: Batch) -> bool:

@@ -44,13 +44,14 @@ class Memory:
 
     def for_point(self, point: VirtualPoint) -> Memory | None:
         """Return the state for the same tag after a reload, or None if it lacks a `prev(tag)` of `point`."""
-        values = dict(zip(self._point.inputs, self.sample.values, strict=True))
-        if not all(source in values for source in point.inputs if source.is_before):
+        values = dict(zip(self._point.input_keys, self.sample.values, strict=True))
+        inputs = zip(point.input_keys, point.inputs, strict=True)
+        if not all(key in values for key, source in inputs if source.is_before):
             return None
         sample = msgspec.structs.replace(
             self.sample,
-            values=tuple([values.get(source) for source in point.inputs]),
-            is_held=self.sample.is_held and all(source in values for source in point.inputs),
+            values=tuple([values.get(key) for key in point.input_keys]),
+            is_held=self.sample.is_held and all(key in values for key in point.input_keys),
         )
         memory = Memory(point, self.result, sample)
         memory._is_interrupted = self._is_interrupted

@@ -19,6 +19,19 @@ Source: TypeAlias = Layout | str
 """A trigger of calculated tags: a batch of a layout, or the name of a scan class."""
 
 
+class StateKey(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Identifies the state of a calculated or time-window tag, without names."""
+
+    identity: str
+    signature: str  # the calculation, with the identities of its inputs
+    basis: str = ""  # digest of the calculation, with the addresses of its inputs
+    units: tuple[str, ...] = ()  # of the inputs
+
+    def is_same_calculation(self, signature: str, basis: str) -> bool:
+        """Return whether stored state comes from this calculation, although inputs may have been renamed."""
+        return signature == self.signature or (bool(basis) and basis == self.basis)
+
+
 class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     """One calculated tag. `sources` are its triggers, direct or through other calculated tags."""
 
@@ -29,6 +42,13 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     detector: DetectorSettings | None = None  # detector that is applied to the expression's result
     start: Value = None  # initial value of `prev`
     sources: frozenset[Source]
+    key: StateKey | None = None  # set if it is stateful
+    input_keys: tuple[tuple[str, str], ...] = ()  # if it is stateful: identity and unit of each input
+
+    @property
+    def is_saved(self) -> bool:
+        """Whether it has state that outlasts a restart."""
+        return "prev" in self.names or self.detector is not None
 
     @property
     def is_stateful(self) -> bool:

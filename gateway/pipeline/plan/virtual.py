@@ -11,6 +11,7 @@ import msgspec
 
 from gateway.config.calculated import CalculatedTag, InstantaneousTag
 from gateway.config.device_tags import filter_tags
+from gateway.config.field_points import FieldPoints
 from gateway.config.site import ScanClass, Site, TagSpec
 from gateway.config.virtual import VirtualTag, is_instantaneous
 from gateway.config.zones import load_zone
@@ -20,7 +21,8 @@ from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.pipeline.flow.expressions import TagExpression
 from gateway.pipeline.flow.redundant import RedundancyRule, redundancy_rule
-from gateway.pipeline.flow.virtual_plan import Source, VirtualPlan, VirtualPoint
+from gateway.pipeline.flow.virtual_plan import Source, StateKey, VirtualPlan, VirtualPoint
+from gateway.pipeline.plan.signatures import Signatures, digest
 from gateway.pipeline.translate.expression import DETECTORS, KIND_OF, ExpressionError, Kind
 from gateway.pipeline.translate.expression_tags import Calculation, compile_over_tags
 
@@ -58,6 +60,7 @@ def compile_virtual(
                  if (location := index.find_point(i.tag)) is not None}  # fmt: skip
     sources: dict[str, frozenset[Source]] = {}
     points: list[VirtualPoint] = []
+    signatures = Signatures(FieldPoints(site))
     for name in order:
         compiled_tag = compiled_tags[name]
         model = compiled_tag.spec.model
@@ -70,7 +73,8 @@ def compile_virtual(
                 for i in compiled_tag.calculation.inputs
             ]
             sources[name] = frozenset().union(*below)
-        points.append(_point(compiled_tag, model, sources[name], site.time_zone))
+        point = _point(compiled_tag, model, sources[name], site.time_zone)
+        points.append(_with_key(point, signatures) if point.is_stateful else point)
     used = {
         source for tag_sources in sources.values() for source in tag_sources if isinstance(source, Layout)
     }
@@ -257,6 +261,22 @@ def _point(
         start=start,
         sources=sources,
     )
+
+
+def _with_key(point: VirtualPoint, signatures: Signatures) -> VirtualPoint:
+    """Add what identifies the state of a tag. The signature's text is a stored format."""
+    points, device = signatures.points, point.shown.point.device.removeprefix(INTERNAL_PREFIX)
+    source = point.shown.expression.source
+    signature = signatures.of(source, device)
+    inputs = [(points.identity(i.tag), tag.point.unit) for i in point.inputs if (tag := points.tag(i.tag))]
+    text = f"{signature.by_identity}, from {point.start!r}"
+    basis = f"{signatures.place(device)} {signature.by_address}, from {point.start!r}"
+    if point.detector is not None:
+        learned = f", learned in {point.detector.learn_s:g} s of "
+        text += learned + " ".join([identity for identity, _ in inputs])
+        basis += learned + " ".join([signatures.of(i.tag, device).by_address for i in point.inputs])
+    key = StateKey(points.identity(point.shown.point.name), text, digest(basis), signature.units)
+    return msgspec.structs.replace(point, key=key, input_keys=tuple(inputs))
 
 
 def _detector(

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.config.device_tags import DeviceTags, TemplateTags, filter_tags
+from gateway.config.field_points import FieldPoints
 from gateway.config.site import Site, TagSpec
-from gateway.config.tag import Tag
 from gateway.config.values import duration_text
 from gateway.config.virtual import VirtualTag, is_over_time
 from gateway.config.window_keys import Call, parse_call, parse_every
@@ -20,7 +20,9 @@ from gateway.core.time_spans import BOOLEAN_FUNCTIONS
 from gateway.pipeline.flow.image import stale_after_ns
 from gateway.pipeline.flow.virtual_plan import VirtualPlan
 from gateway.pipeline.plan.history_rule import journaled_columns, recorded_each_scan
+from gateway.pipeline.plan.signatures import Signatures
 from gateway.pipeline.plan.window_arguments import derived_sources
+from gateway.pipeline.plan.window_identity import Definitions, WindowKeys
 from gateway.pipeline.windows.plan import READING_FUNCTIONS, ValuePosition, WindowGroup, WindowPlan, WindowTag
 
 _TYPES: Final = {  # allowed input types by window function; the default is numbers
@@ -29,7 +31,6 @@ _TYPES: Final = {  # allowed input types by window function; the default is numb
     **{function: {ValueType.BOOL} for function in BOOLEAN_FUNCTIONS},
 }
 _NUMBERS: Final = {ValueType.INT, ValueType.FLOAT}
-_IGNORED_TAG_FIELDS: Final = frozenset(Tag.model_fields) - {"expr", "convert", "result"}
 
 
 class _Key(NamedTuple):
@@ -147,6 +148,8 @@ def compile_windows(
     over_time = {group.layout for group in grouped}
     sources_of = _Sources(site, layout_index, {*over_time, *virtual.layouts}, needs, problems)
     groups: list[WindowGroup] = []
+    points = FieldPoints(site)
+    keys = WindowKeys(Signatures(points))
     of_spans = _lengths(grouped, virtual)
     for group in grouped:
         resolved = sources_of.group(group)
@@ -168,6 +171,8 @@ def compile_windows(
                     so_far=group.key.so_far,
                     late_ns=group.key.late_ns or 0,
                     said=_describe_window(group.key),
+                    owner=points.identity(group.key.device),
+                    keys=keys.of(group.key.device, group.alike.specs, resolved.tags),
                 )
             )
     if needs:  # otherwise all inputs are read directly from devices
@@ -194,29 +199,11 @@ def compile_windows(
         counted=counted,
         recorded_each_scan=recorded_each_scan(site, counted),
         derived=derived_sources(groups, virtual, layout_index),
-        definition=_Definitions(site).for_point,
+        definition=Definitions(points).for_point,
+        identity=points.identity,
         zone=load_zone(site.time_zone),
     )
     return plan, problems
-
-
-class _Definitions:
-    """The keys that determine the value of a tag, such as its address and scale, to compare at a reload."""
-
-    def __init__(self, site: Site) -> None:
-        self._devices: Final = site.devices
-        # by id of the model, which the devices of a template share
-        self._cache: Final[dict[int, object]] = {}
-
-    def for_point(self, point: Point) -> object:
-        """Return the settings that determine a point's value, or None if it is not a configured tag."""
-        device = self._devices.get(point.device)
-        spec = None if device is None else device.tags.get(point.tag)
-        if spec is None:
-            return None
-        if id(spec.model) not in self._cache:
-            self._cache[id(spec.model)] = [pair for pair in spec.model if pair[0] not in _IGNORED_TAG_FIELDS]
-        return self._cache[id(spec.model)]
 
 
 def _collect_counted(groups: Iterable[WindowGroup], polled: Collection[Layout]) -> dict[Layout, set[int]]:

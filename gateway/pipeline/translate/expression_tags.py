@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import msgspec
@@ -81,6 +81,20 @@ def compile_over_tags(
         raise rewriter.restore_names(error) from None
     used = tuple(name for name in expression.names if name in SPECIAL_NAMES)
     return Calculation(msgspec.structs.replace(expression, source=source), used, tuple(rewriter.inputs))
+
+
+def replace_references(source: str, replace: Callable[[str], str]) -> str:
+    """Return an expression in which `replace` has rewritten each pattern and each name that may be a tag."""
+
+    def rewrite(match: re.Match[str]) -> str:
+        group = next((group for group in ("of", "pattern", "tag", "name") if match[group]), None)
+        is_call = source[match.end() :].lstrip().startswith("(")
+        if group is None or (group == "name" and (is_call or match[0] in _RESERVED_WORDS)):
+            return match[0]
+        start, end = match.span(group)
+        return source[match.start() : start] + replace(match[group]) + source[end : match.end()]
+
+    return _TOKEN.sub(rewrite, source)
 
 
 @functools.lru_cache(maxsize=1024)

@@ -86,7 +86,8 @@ class _MergedQuery:
         for gap in self.missing:
             by_tag = {}
             for tag in gap.tags:
-                rows = buckets.get(tag.source.points[tag.column].name)
+                point = tag.source.points[tag.column]
+                rows = [row for row in buckets.get(point.name, ()) if row.point.unit == point.unit]
                 if rows:
                     states = [row.states[function_indices[tag.function]] for row in rows]
                     by_tag[tag.place] = TagHistory(states, [row.good_ns for row in rows])

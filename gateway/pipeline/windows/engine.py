@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
 import msgspec
@@ -19,10 +19,11 @@ from gateway.pipeline.flow.counters import Count
 from gateway.pipeline.windows.clock_steps import is_long
 from gateway.pipeline.windows.group import CLOCK_CHECK_NS, SpanGroup
 from gateway.pipeline.windows.interrupted import InterruptedSpan
+from gateway.pipeline.windows.kept import KeptSpans
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag
 from gateway.pipeline.windows.plan import READING_FUNCTIONS, WindowGroup, WindowPlan
-from gateway.pipeline.windows.reloading import PreviousSources, moved_results, redefined_columns
+from gateway.pipeline.windows.reloading import PreviousSources, can_continue, moved_results
 from gateway.pipeline.windows.saved import (
     SavedSpans,
     SavedTag,
@@ -79,7 +80,8 @@ class TimeWindows:
         self._end_ns = 0  # earliest end of any current span
         self._finished_ns = 0  # for `pop_finished_ns`
         self._epoch: Final = epoch
-        saved = SavedSpans(counts)
+        counts = tuple(counts)
+        saved, self.kept = SavedSpans(counts), KeptSpans(counts)
         # A journal that was deleted may have started again at a lower epoch.
         self._saved_at = saved.moment if saved.moment is not None and saved.moment.epoch < epoch else None
         self._restore(saved, wall_ns, monotonic_ns, stopped_ns)
@@ -126,40 +128,83 @@ class TimeWindows:
         if pending:
             self._ready.extend(moved_results(pending, self.plan, before.plan))
             self._due_ns = monotonic_ns
-        self._saved_at = before._saved_at
-        self._adopt_sources(before, monotonic_ns)
-        previous_columns = {
-            (point.name, tag.text): (group, column)
+        self._saved_at, self.kept = before._saved_at, before.kept
+        previous = {
+            (group.plan.identity, key.identity): (group, column, key)
             for group in before._groups
-            for column, (point, tag) in enumerate(group.plan.named_tags())
+            for column, key in enumerate(group.plan.state_keys())
         }
+        origins: dict[Group, tuple[Group, dict[int, int]]] = {}
+        rescaled: set[Layout] = set()  # calculated sources that hold values in an outdated unit
         for group in self._groups:
-            columns: dict[int, int] = {}
-            old: Group | None = None
-            for column, (point, tag) in enumerate(group.plan.named_tags()):
-                previous = previous_columns.get((point.name, tag.text))
-                if previous is not None:
-                    old, columns[column] = previous
-            if isinstance(group, SpanGroup):
-                group.start_from_held_values()
-                if isinstance(old, SpanGroup):
-                    group.adopt(old, columns)
-            elif isinstance(old, LateGroup):
-                group.adopt(old, columns)
-            for column in columns.keys() & redefined_columns(group.plan, self.plan, before.plan):
-                group.mark_partial(column)
-            group.pack()
-            if old is not None:
-                old.pack()
+            plan = group.plan
+            for column, key in enumerate(plan.state_keys()):
+                if (origin := previous.get((plan.identity, key.identity))) is None:
+                    continue
+                old, old_column, old_key = origin
+                if can_continue(old_key, key) and origins.setdefault(group, (old, {}))[0] is old:
+                    origins[group][1][column] = old_column
+                    del previous[plan.identity, key.identity]
+                elif (
+                    key.units != old_key.units and (source := plan.sources[plan.tags[column].source]).is_inner
+                ):
+                    rescaled.add(source)
+        self._adopt_sources(before, monotonic_ns, rescaled)
+        for old in dict.fromkeys(group for group, _, _ in previous.values()):
+            device = old.plan.identity
+            self.kept.add(
+                device, [tag for tag in _saved_tags(old, monotonic_ns) if (device, tag.tag) in previous]
+            )
+        for group in self._groups:
+            self._adopt_group(group, origins.get(group), before.plan, monotonic_ns)
         self._backfill_queue.extend(self._groups)
 
-    def _adopt_sources(self, before: TimeWindows, monotonic_ns: int) -> None:
+    def _adopt_group(
+        self, group: Group, origin: tuple[Group, dict[int, int]] | None, previous: WindowPlan, now_ns: int
+    ) -> None:
+        """Continue from a group of `previous`, given with its column for each column, and from kept spans."""
+        old, columns = origin or (None, {})
+        if returned := self._take_kept(group, None if old is None else old.start_ns, columns):
+            wall_ns = now_ns + self._clock_offset_ns
+            group.restore(
+                returned, wall_ns, now_ns, stopped_ns=0, from_history=(), is_sure=self._is_synchronised
+            )
+        if isinstance(group, SpanGroup):
+            group.start_from_held_values()
+            if isinstance(old, SpanGroup):
+                group.adopt(old, columns)
+        elif isinstance(old, LateGroup):
+            group.adopt(old, columns)
+        for column in returned:
+            group.mark_partial(column)
+        if old is not None:
+            for column, before in columns.items():
+                definition = self.plan.definition(group.plan.input_of(column))
+                if definition != previous.definition(old.plan.input_of(before)):
+                    group.mark_partial(column)
+            old.pack()
+        group.pack()
+
+    def _take_kept(self, group: Group, start_ns: int | None, running: Container[int]) -> dict[int, SavedTag]:
+        """Return the kept tags that fit a group, whose `running` columns have a span from `start_ns`."""
+        if start_ns is None and group.plan.condition is None:
+            start_ns = group.start_ns
+        tags = self.kept.take(group.plan, start_ns)
+        return {
+            column: _upgraded(group.plan, column, tag)
+            for column, tag in tags.items()
+            if column not in running
+        }
+
+    def _adopt_sources(self, before: TimeWindows, monotonic_ns: int, omitted: Container[Layout]) -> None:
         """Continue from the values read so far. Otherwise the next scan would count as the first one."""
         for source in before._sources.values():
             source.aggregate_until(monotonic_ns)
         replaced = [source for layout, source in before._sources.items() if layout not in self._sources]
         previous = PreviousSources(replaced, before.plan)
         for layout, source in self._sources.items():
+            if layout in omitted:
+                continue
             if layout in before._sources:
                 source.adopt(before._sources[layout])
             else:
@@ -170,10 +215,11 @@ class TimeWindows:
 
         Each is captured when it is yielded.
         """
-        if self._epoch:
+        if self._epoch and self._groups:
             yield moment_record(
                 Moment(self._epoch, min(monotonic_ns(), self._end_ns - self._clock_offset_ns))
             )
+        yield from self.kept.to_save()
         named: dict[tuple[int, int], int] = {}
         for number, group in enumerate(self._groups):
             first_end_ns = self._end_ns - self._clock_offset_ns  # later values belong to the next span
@@ -184,12 +230,12 @@ class TimeWindows:
             resting = None
             if isinstance(group, SpanGroup):
                 # devices of one template share these objects
-                key = id(group.plan.tags), id(group.plan.layout.index)
+                key = id(group.plan.tags), id(group.plan.keys or group.plan.layout.index)
                 if key not in named:
                     named[key] = number
-                    yield names_record(number, group.names())
+                    yield names_record(number, group.plan)
                 resting = group.packed_state(until_ns, named[key])
-            saved = group_record(group.plan.layout.device, number, resting or group.states_to_save(until_ns))
+            saved = group_record(group.plan.identity, number, resting or _saved_tags(group, until_ns))
             group.pack()
             yield saved
 
@@ -203,13 +249,26 @@ class TimeWindows:
             self._finished_ns = max(self._finished_ns, group.plan.every.nominal_s * NS_PER_S)
 
     def _restore(self, saved: SavedSpans, wall_ns: int, monotonic_ns: int, stopped_ns: int) -> None:
+        last_groups = {group.plan.identity: group for group in self._groups}
+        for device in saved.devices():
+            if device not in last_groups:
+                self.kept.add(device, saved.of_device(device).values())
+        unused: dict[str, dict[str, SavedTag]] = {}  # by device, until its last group
         for group in self._groups:
-            plan, saved_tags = group.plan, saved.of_device(group.plan.layout.device)
+            plan = group.plan
+            if plan.identity not in unused:
+                unused[plan.identity] = saved.of_device(plan.identity)
+            saved_tags = unused[plan.identity]
             saved_by_column = {
-                column: msgspec.structs.replace(old, state=upgrade_state(FUNCTIONS[tag.function], old.state))
-                for column, (point, tag) in enumerate(plan.named_tags())
-                if (old := saved_tags.get((point.tag, tag.text))) is not None
+                column: _upgraded(plan, column, saved_tags.pop(key.identity))
+                for column, key in enumerate(plan.state_keys())
+                if key.identity in saved_tags and can_continue(saved_tags[key.identity].key, key)
             }
+            if last_groups[plan.identity] is group:
+                self.kept.add(plan.identity, unused.pop(plan.identity).values())
+            start_ns = next((tag.start_ns for tag in saved_by_column.values()), None)
+            returned = self._take_kept(group, start_ns, saved_by_column)
+            saved_by_column |= returned
             recorded = []
             # after a crash
             if stopped_ns > max([tag.until_ns for tag in saved_by_column.values()], default=0):
@@ -228,6 +287,8 @@ class TimeWindows:
                 from_history=recorded,
                 is_sure=self._is_synchronised,
             )
+            for column in returned:
+                group.mark_partial(column)
             if stopped_ns > wall_ns and isinstance(group, SpanGroup):
                 for column in range(len(plan.tags)):  # the clock was set back, so a backfill finds no gap
                     group.mark_partial(column)
@@ -386,3 +447,11 @@ class TimeWindows:
 
 def _next(group: Group) -> int:
     return group.next_ns
+
+
+def _saved_tags(group: Group, monotonic_ns: int) -> Iterator[SavedTag]:
+    return map(SavedTag.with_key, group.states_to_save(monotonic_ns), group.plan.state_keys())
+
+
+def _upgraded(plan: WindowGroup, column: int, tag: SavedTag) -> SavedTag:
+    return msgspec.structs.replace(tag, state=upgrade_state(FUNCTIONS[plan.tags[column].function], tag.state))

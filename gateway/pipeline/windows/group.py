@@ -19,7 +19,6 @@ from gateway.pipeline.windows.plan import SO_FAR_NS, WindowGroup
 from gateway.pipeline.windows.running import LongRunningTag, RunningTag, running_tag
 from gateway.pipeline.windows.saved import (
     NEVER_NS,
-    Names,
     SavedPackedGroup,
     SavedTag,
     SpanResult,
@@ -365,12 +364,6 @@ class SpanGroup:
     def mark_partial(self, column: int) -> None:
         """Mark the current span of one tag as partial."""
         self.running[column].is_partial = True
-
-    def names(self) -> Names:
-        """Return the names, definitions and functions of the tags, to which `packed_state` records refer."""
-        tags = self.plan.tags
-        texts, functions = [tag.text for tag in tags], [tag.function for tag in tags]
-        return Names(tuple(self.plan.layout.index), texts, functions)
 
     def packed_state(self, monotonic_ns: int, names: int) -> SavedPackedGroup | None:
         """Return the state to save, like `counts`, without unpacking the tags.

@@ -13,6 +13,7 @@ from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.core.time_spans import Every
 from gateway.pipeline.flow.expressions import TagExpression, ValueAndQuality
+from gateway.pipeline.flow.virtual_plan import StateKey
 from gateway.pipeline.translate.expression import Kind, compile_expression
 from gateway.pipeline.windows.stored_arguments import Derived
 
@@ -37,7 +38,7 @@ class WindowTag(msgspec.Struct, frozen=True, kw_only=True):
     source: int  # index in the group's sources
     column: int  # column in that source
     inside: str  # source text inside the function call
-    text: str  # identifies the definition across reloads and restarts
+    text: str  # the definition as configured
     below: str = "uncertain"  # handling of a result that is out of range
     above: str = "uncertain"
 
@@ -58,6 +59,22 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     so_far: bool = False
     late_ns: int = 0  # how long a finished span can still be corrected
     said: str  # description, such as `every 15m`
+    owner: str = ""  # the identity of the device
+    keys: tuple[StateKey, ...] = ()  # by column, with identities within the device; shared by a template
+
+    @property
+    def identity(self) -> str:
+        """The identity of the device, by default its name."""
+        return self.owner or self.layout.device
+
+    def state_keys(self) -> Sequence[StateKey]:
+        """Return what identifies the state of each column, by default its name and text."""
+        return self.keys or [StateKey(point.tag, tag.text) for point, tag in self.named_tags()]
+
+    def input_of(self, column: int) -> Point:
+        """Return the point that a column aggregates."""
+        tag = self.tags[column]
+        return self.sources[tag.source].points[tag.column]
 
     def named_tags(self) -> Iterator[tuple[Point, WindowTag]]:
         """Return each point with its window tag, in column order."""
@@ -104,4 +121,5 @@ class WindowPlan(msgspec.Struct, frozen=True, kw_only=True):
     derived: Mapping[Layout, Sequence[Derived]] = {}  # calculated sources, by the layout of their input
     # returns the configuration that determines a point's value
     definition: Callable[[Point], object] = _no_definition
+    identity: Callable[[str], str] = str  # returns the identity of a device or point
     zone: tzinfo

@@ -1,4 +1,4 @@
-"""Carries the current values of inputs, and pending results, over a reload, by point name.
+"""Carries the current values of inputs, and pending results, over a reload, by identity.
 
 Adding or removing one tag gives all tags that are read with it a new layout. Their spans must not notice.
 """
@@ -9,17 +9,17 @@ from collections.abc import Collection, Iterable, Iterator
 
 from gateway.core.batch import Batch, Kind
 from gateway.core.point import Layout
+from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.flow.report import slice_batch
-from gateway.pipeline.windows.plan import WindowGroup, WindowPlan
+from gateway.pipeline.flow.virtual_plan import StateKey
+from gateway.pipeline.translate.stored_units import is_any_unit_changed, is_unit_changed
+from gateway.pipeline.windows.plan import WindowPlan
 from gateway.pipeline.windows.scans import Origins, Source
 
 
-def redefined_columns(group: WindowGroup, plan: WindowPlan, previous: WindowPlan) -> list[int]:
-    """Return the columns of a group whose input now has another address, scale or expression."""
-    inputs = [group.sources[tag.source].points[tag.column] for tag in group.tags]
-    return [
-        column for column, point in enumerate(inputs) if plan.definition(point) != previous.definition(point)
-    ]
+def can_continue(old: StateKey, new: StateKey) -> bool:
+    """Return whether a tag can continue a span: it has the same calculation, of values in the same units."""
+    return new.is_same_calculation(old.signature, old.basis) and not is_any_unit_changed(old.units, new.units)
 
 
 def moved_results(batches: Iterable[Batch], plan: WindowPlan, previous: WindowPlan) -> Iterator[Batch]:
@@ -28,20 +28,23 @@ def moved_results(batches: Iterable[Batch], plan: WindowPlan, previous: WindowPl
     The results of tags that were removed, or have another definition, type or unit, are omitted.
     """
     targets = {
-        (point.name, tag.text, point.type, point.unit): (group.layout, column)
+        (group.identity, key.identity, point.type, point.unit): (group.layout, column, key)
         for group in plan.groups
-        for column, (point, tag) in enumerate(group.named_tags())
+        for column, (point, key) in enumerate(zip(group.layout.points, group.state_keys(), strict=True))
     }
-    previous_tags = {group.layout: group.tags for group in previous.groups}
+    previous_groups = {group.layout: group for group in previous.groups}
     for batch in batches:
+        group = previous_groups[batch.layout]
+        keys = group.state_keys()
         columns_by_row: dict[Layout, dict[int, int]] = {}
         for row, old in enumerate(batch.columns or range(len(batch.values))):
-            point, tag = batch.layout.points[old], previous_tags[batch.layout][old]
-            if target := targets.get((point.name, tag.text, point.type, point.unit)):
-                layout, column = target
+            point = batch.layout.points[old]
+            target = targets.get((group.identity, keys[old].identity, point.type, point.unit))
+            if target is not None and can_continue(keys[old], target[2]):
+                layout, column, _ = target
                 columns_by_row.setdefault(layout, {})[row] = column
         for layout, columns in columns_by_row.items():
-            if layout is batch.layout and len(columns) == len(batch.values):
+            if layout is batch.layout and list(columns.values()) == list(columns_of(batch)):
                 yield batch
                 continue
             moved = slice_batch(batch, columns=tuple(columns.values()), rows=list(columns))
@@ -57,18 +60,20 @@ class PreviousSources:
         self._by_device: dict[str, list[Source]] = {}
         for source in sources:
             if source.rows:
-                self._by_device.setdefault(source.layout.device, []).append(source)
+                self._by_device.setdefault(plan.identity(source.layout.device), []).append(source)
 
     def origins(self, layout: Layout, plan: WindowPlan) -> Origins:
         """Find the points of a new layout. The value of a point that was redefined is not carried over."""
         origins_by_source: dict[Source, dict[int, int]] = {}
-        for source in self._by_device.get(layout.device, ()):
+        for source in self._by_device.get(plan.identity(layout.device), ()):
+            index = {self._plan.identity(point.name): at for at, point in enumerate(source.layout.points)}
             for column, point in enumerate(layout.points):
-                old = source.layout.index.get(point.tag)
+                old = index.get(plan.identity(point.name))
                 if old is None or not source.has_current_value(old):
                     continue
                 origins_by_source.setdefault(source, {})
-                is_same_type = point.type is source.layout.points[old].type
-                if is_same_type and plan.definition(point) == self._plan.definition(point):
+                before = source.layout.points[old]
+                is_alike = point.type is before.type and not is_unit_changed(before.unit, point.unit)
+                if is_alike and plan.definition(point) == self._plan.definition(before):
                     origins_by_source[source][column] = old
         return origins_by_source

@@ -18,7 +18,9 @@ from gateway.core.quality import Quality
 from gateway.core.time_functions import State
 from gateway.core.time_spans import Every
 from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.virtual_plan import StateKey
 from gateway.pipeline.windows.packed_tags import unpacked
+from gateway.pipeline.windows.plan import WindowGroup
 
 NEVER_NS: Final = 1 << 62
 OVER_TIME: Final = "tags over time"
@@ -44,13 +46,26 @@ class SavedTag(msgspec.Struct, frozen=True, array_like=True):
     `tag` identifies it, and `text` shows whether its definition has changed.
     """
 
-    tag: str  # tag name within the device
+    tag: str  # identity within the device
     text: str
     start_ns: int  # start of the current span; `NEVER_NS` if none was open
     until_ns: int  # end of the time that `state` covers
     spans_until_ns: int  # start of the last inner span included in `state`; -1 if there is none
     state: State
     told: SpanResult | None
+    basis: str = ""  # this and `units` are as in `StateKey`
+    units: tuple[str, ...] = ()
+
+    @property
+    def key(self) -> StateKey:
+        """The key of the tag at the time of saving."""
+        return StateKey(self.tag, self.text, self.basis, self.units)
+
+    def with_key(self, key: StateKey) -> SavedTag:
+        """Return the state as it is stored for a tag."""
+        return msgspec.structs.replace(
+            self, tag=key.identity, text=key.signature, basis=key.basis, units=key.units
+        )
 
 
 class GroupResult(msgspec.Struct, frozen=True, array_like=True):
@@ -87,6 +102,8 @@ class Names(msgspec.Struct, frozen=True, array_like=True):
     tags: Sequence[str]
     texts: Sequence[str]
     functions: Sequence[str]
+    bases: Sequence[str] = ()
+    units: Sequence[tuple[str, ...]] = ()
 
 
 class SavedPackedGroup(msgspec.Struct, frozen=True, array_like=True):
@@ -103,12 +120,28 @@ class SavedPackedGroup(msgspec.Struct, frozen=True, array_like=True):
         """Yield the unpacked state of each tag."""
         states = unpacked(self.befores, self.states, names.functions)
         results = repeat(None) if self.told is None else self.told.each()
-        for tag, text, state, result in zip(names.tags, names.texts, states, results, strict=False):
-            yield SavedTag(tag, text, self.start_ns, self.until_ns, -1, state, result)
+        for tag, text, state, result, basis, units in zip(
+            names.tags,
+            names.texts,
+            states,
+            results,
+            names.bases or repeat(""),
+            names.units or repeat(()),
+            strict=False,
+        ):
+            yield SavedTag(tag, text, self.start_ns, self.until_ns, -1, state, result, basis, units)
 
 
-def names_record(number: int, names: Names) -> Count:
+def names_record(number: int, group: WindowGroup) -> Count:
     """Return the record for a set of names. Store it once, before the groups that refer to it by `number`."""
+    keys = group.state_keys()
+    names = Names(
+        [key.identity for key in keys],
+        [key.signature for key in keys],
+        [tag.function for tag in group.tags],
+        [key.basis for key in keys],
+        [key.units for key in keys],
+    )
     return Count(str(number), NAMES, _compress(msgspec.msgpack.encode(names)))
 
 
@@ -153,17 +186,27 @@ class SavedSpans:
             elif record.of in {OVER_TIME, PACKED_RECORD}:
                 self._of_device.setdefault(record.tag.partition(" ")[0], []).append(record)
 
-    def of_device(self, device: str) -> dict[tuple[str, str], SavedTag]:
-        """Return the saved tags of a device, keyed by tag name and definition text."""
+    def devices(self) -> Iterable[str]:
+        """Return the identities of the devices that have saved tags."""
+        return self._of_device.keys()
+
+    def of_device(self, device: str) -> dict[str, SavedTag]:
+        """Return the saved tags of a device by identity."""
         counts = self._of_device.get(device, ())
-        return {(saved.tag, saved.text): saved for record in counts for saved in self._read(record)}
+        return {saved.tag: saved for record in counts for saved in self._read(record)}
 
     def _read(self, record: Count) -> Iterable[SavedTag]:
         text = str(record.value)
         if record.of == PACKED_RECORD:
             resting = msgspec.msgpack.decode(_decompress(text), type=SavedPackedGroup)
             return resting.each(self._names[resting.names])
-        return msgspec.json.decode(text if text.startswith("[") else _decompress(text), type=list[SavedTag])
+        return read_tags(record)
+
+
+def read_tags(record: Count) -> list[SavedTag]:
+    """Return the tags of a record that is not packed."""
+    text = str(record.value)
+    return msgspec.json.decode(text if text.startswith("[") else _decompress(text), type=list[SavedTag])
 
 
 def interrupted_start(

@@ -52,7 +52,7 @@ def test_state_saved_in_the_plain_text_format_is_still_read() -> None:
     saved = SavedTag("peak", "max(u), every 1h", START, START + 5, -1, (7.0,), None)
     text = msgspec.json.encode([saved]).decode()
     restored = SavedSpans([Count("hall 0", "tags over time", text)]).of_device("hall")
-    assert restored == {("peak", "max(u), every 1h"): saved}
+    assert restored == {"peak": saved}
 
 
 def test_saving_does_not_unpack_and_stores_the_same_state(tmp_path: Path) -> None:
@@ -68,5 +68,7 @@ def test_saving_does_not_unpack_and_stores_the_same_state(tmp_path: Path) -> Non
     restored = SavedSpans(counts).of_device("hall")
     assert len(restored) == len(TAGS)
     for saved in group.states_to_save(monotonic_ns):  # each state individually
-        assert msgspec.json.encode(restored[saved.tag, saved.text]) == msgspec.json.encode(saved)
+        assert msgspec.json.encode(
+            msgspec.structs.replace(restored[saved.tag], basis="", units=())
+        ) == msgspec.json.encode(saved)
         assert saved.told is not None

@@ -1,0 +1,173 @@
+"""Decides which tags of a configuration the stored overrides apply to.
+
+Every override follows the identity of its tag. An inhibit or block also holds for the outputs that the tag
+has had, whichever tag addresses them now.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, NamedTuple
+
+import msgspec
+
+from gateway.config.field_points import FieldPoints
+from gateway.core.point import Point, Value, ValueType
+from gateway.core.removal import name_list
+from gateway.pipeline.commands.interventions import Intervention, Kind
+from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, OverrideValue, mark_substituted
+from gateway.pipeline.translate.stored_units import convert_stored, is_unit_changed
+
+_RECENT_PLACES: Final = 15  # remembered in addition to the first
+_TYPES: Final = {bool: ValueType.BOOL, int: ValueType.INT, float: ValueType.FLOAT, str: ValueType.STRING}
+
+
+class Target(NamedTuple):
+    """The tags of one override, by their current names."""
+
+    owner: str | None  # has its identity
+    readers: tuple[str, ...] = ()  # have an address that the owner has left
+    heirs: tuple[str, ...] = ()  # the readers, and the tags that write to an output that the owner has left
+    aliases: tuple[str, ...] = ()  # write to the owner's current output
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The tags under which the override is listed and can be released."""
+        return self.heirs if self.owner is None else (self.owner, *self.heirs)
+
+
+class OverrideTargets:
+    """The active overrides by the names of one configuration."""
+
+    def __init__(self, points: FieldPoints | None, find: Callable[[str], Point | None]) -> None:
+        """`find` returns a point by name. Without `points`, names are identities and have no place."""
+        self._points: Final = points
+        self._find: Final = find
+        self._targets: dict[Intervention, Target] = {}
+        self._by_name: dict[str, list[Intervention]] = {}
+
+    def identity(self, name: str) -> str:
+        """Return the identity of a tag."""
+        return name if self._points is None else self._points.identity(name)
+
+    def activate(self, active: Iterable[Intervention]) -> None:
+        """Replace the active overrides."""
+        self._targets, self._by_name = {override: self.of(override) for override in active}, {}
+        for override in sorted(self._targets, key=lambda override: not override.overrides_value):
+            target = self._targets[override]
+            for name in dict.fromkeys((*target.names, *target.aliases)):
+                self._by_name.setdefault(name, []).append(override)
+
+    def of(self, override: Intervention) -> Target:
+        """Return the tags of an override."""
+        if override not in self._targets:
+            return self._resolve(override)
+        return self._targets[override]
+
+    def _resolve(self, override: Intervention) -> Target:
+        points = self._points
+        if points is None:
+            return Target(None if self._find(override.tag) is None else override.tag)
+        owner = points.owner(override.tag)
+        readers, writers, aliases = list[str](), list[str](), list[str]()
+        for place in override.places:
+            names = list(points.writers(place))
+            (aliases if owner in names else writers).extend(names)
+            if override.overrides_value and (owner is None or points.of(owner) != place):
+                names = list(points.readers(place))
+                readers += () if owner in names else names
+
+        def others(names: list[str]) -> tuple[str, ...]:
+            return tuple(dict.fromkeys(name for name in names if name != owner))
+
+        return Target(owner, others(readers), others(readers + writers), others(aliases))
+
+    def name(self, override: Intervention) -> str:
+        """Return the name under which an override is reported. Without any tag, it is the identity."""
+        return next(iter(self.of(override).names), override.tag)
+
+    def with_current_place(self, override: Intervention) -> Intervention:
+        """Add the place that the tag has now. If it has returned to one, remove those in between."""
+        names = self.of(override).names if override.blocks_commands else ()
+        place = self._points.of(names[0]) if names and self._points is not None else None
+        if place is None or not place.address:
+            return override
+        places = override.places
+        if place not in places:
+            places = (*places, place)
+            places = (places[0], *places[1:][-_RECENT_PLACES:])
+        elif self.of(override).owner is not None:
+            places = places[: places.index(place) + 1]
+        return msgspec.structs.replace(override, places=places)
+
+    def for_tag(self, name: str) -> tuple[Intervention, ...]:
+        """Return the overrides that apply to a tag, those of its value first."""
+        return tuple(self._by_name.get(name, ()))
+
+    def releasable_as(self, name: str) -> list[Intervention]:
+        """Return the overrides that a release of `name` ends. That of another tag needs a second release."""
+        targets = self._targets.items()
+        own = [
+            override
+            for override, target in targets
+            if name == target.owner or (target.owner is None and name in target.heirs)
+        ]
+        return own or [
+            override
+            for override, target in targets
+            if name in target.heirs or (target.owner is None and name == override.tag)
+        ]
+
+    def rejection_reason(self, name: str) -> str:
+        """Return why writes to a tag are blocked, or "" if they are not."""
+        for override in reversed(self._by_name.get(name, ())):
+            if override.blocks_commands:
+                target = self.of(override)
+                if name in target.names:
+                    return f"{name} is {override.describe()}"
+                return f"{name} writes to the output of {target.owner}, which is {override.describe()}"
+        return ""
+
+    def substitute(self, override: Intervention) -> Value:
+        """Return a substituted value as its tag shows it now, or None if it cannot be shown."""
+        owner = self.of(override).owner
+        point = None if owner is None else self._find(owner)
+        return None if point is None else substitute_as(override, point.type, point.unit)
+
+    def overridden_values(self) -> dict[str, OverrideValue]:
+        """Return the value and quality of each tag whose value is overridden."""
+        values: dict[str, OverrideValue] = {}
+        for override, target in self._targets.items():
+            values.update(dict.fromkeys(target.readers, OUT_OF_SERVICE))
+            if target.owner is not None and override.kind is Kind.OUT_OF_SERVICE:
+                values[target.owner] = OUT_OF_SERVICE
+            elif target.owner is not None and (value := self.substitute(override)) is not None:
+                values[target.owner] = mark_substituted(value)
+        return values
+
+    def notices(self) -> Iterator[str]:
+        """Yield the overrides that do not simply apply to their tag."""
+        targets = self._targets.items()
+        if names := [item.tag for item, target in targets if item.blocks_commands and not target.names]:
+            yield f"inhibits and blocks without a tag, kept until `gateway release`: {name_list(names)}"
+        if moved := [f"{name} (of {item.tag})" for item, target in targets for name in target.heirs]:
+            yield f"inhibits and blocks that hold for the tag that now has the address: {name_list(moved)}"
+        if unfit := [
+            target.owner
+            for item, target in targets
+            if target.owner and not item.blocks_commands and self.substitute(item) is None
+        ]:
+            yield f"substitute values not in effect, because type or unit changed: {name_list(unfit)}"
+
+
+def substitute_as(override: Intervention, value_type: ValueType, unit: str) -> Value:
+    """Return a substituted value in another type and unit, or None if it has no equivalent."""
+    value = override.value
+    if isinstance(value, int | float) and not isinstance(value, bool):
+        if is_unit_changed(override.unit, unit):
+            value = convert_stored(value, override.unit, unit)
+        if value is not None and value_type is ValueType.FLOAT:
+            return float(value)
+        if isinstance(value, float) and value.is_integer():
+            value = int(value)
+    return value if _TYPES.get(type(value)) is value_type else None

@@ -1,0 +1,114 @@
+"""Carries totals, detectors and time windows from one configuration and one run to the next."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from datetime import UTC
+from typing import TYPE_CHECKING, Final
+
+from gateway.core.clock import Clock
+from gateway.pipeline.delivery.counters import CounterStore
+from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.kept_counts import KeptCounts
+from gateway.pipeline.flow.overrides import OverrideValue
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.subscriptions import LANES
+from gateway.runtime.store import Store
+
+if TYPE_CHECKING:
+    from gateway.pipeline.windows.engine import TimeWindows
+
+
+class CalculatedState:
+    """Loads, reattaches and saves the state of calculated tags, including state that has no owner."""
+
+    def __init__(
+        self, *, hub: Hub, store: Store, clock: Clock, counters: CounterStore, spans: CounterStore
+    ) -> None:
+        self._hub: Final = hub
+        self._store: Final = store
+        self._clock: Final = clock
+        self._counters: Final = counters
+        self._spans: Final = spans
+        self._kept: Final = KeptCounts()
+        self.windows: TimeWindows | None = None  # has no groups if it only keeps spans without an owner
+        segments = [segment for lane in LANES for segment in store.journal.segments(lane)[-2:]]
+        # time of the previous run's last record
+        self._stopped_ns = max([segment.last_time_ns for segment in segments], default=0)
+        saved_spans = spans.read()
+        self._has_spans: Final = bool(saved_spans)
+        self._saved = (*counters.read(), *saved_spans)  # held until the first configuration is applied
+        store.probation.on_end(self._discard_displaced)
+
+    def apply(self, compiled: Compiled, overrides: Mapping[str, OverrideValue]) -> None:
+        """Give the hub, which already has the new image, its calculated tags and windows."""
+        hub, ownerless = self._hub, self._store.ownerless
+        saved, self._saved = self._saved, ()
+        hub.source_times.restore(saved)
+        counts = self._kept.attach(compiled.virtual, saved or self._counts())
+        hub.set_calculated_tags(compiled.virtual, counts, overrides)
+        ownerless.report("totals and detectors", self._kept.identities(), self._kept.discard)
+        windows = self.windows = self._create_windows(compiled, saved)
+        self._stopped_ns = 0
+        hub.set_windows(None if compiled.windows is None else windows)
+        if windows is not None:
+            ownerless.report("open windows", windows.kept.identities(windows.plan), windows.kept.discard)
+        if not self._store.probation.is_active:
+            self._discard_displaced()
+
+    def _create_windows(self, compiled: Compiled, saved: tuple[Count, ...]) -> TimeWindows | None:
+        if compiled.windows is None and self.windows is None and not self._has_spans:
+            return None
+        from gateway.pipeline.windows.engine import TimeWindows
+        from gateway.pipeline.windows.plan import WindowPlan
+
+        clock = self._clock
+        now_ns = clock.monotonic_ns()
+        windows = TimeWindows(
+            compiled.windows or WindowPlan(zone=UTC),
+            wall_ns=clock.wall_ns(),
+            monotonic_ns=now_ns,
+            is_sure=compiled.site.journal.unsynchronised != "mark" or clock.is_synchronised(),
+            counts=saved,
+            stopped_ns=self._stopped_ns,
+            epoch=self._store.journal.epoch,
+        )
+        if self.windows is not None:
+            windows.adopt(self.windows, now_ns)
+        return windows
+
+    def _discard_displaced(self) -> None:
+        self._kept.discard_displaced()
+        if self.windows is not None:
+            self.windows.kept.discard_displaced(self.windows.plan)
+
+    def maintain(self) -> None:
+        """Start the saves that are due. Called once per second."""
+        self._follow_clock()
+        self._counters.maintain(self._counts)
+        if self.windows is not None:
+            self._spans.save_soon(self.windows.pop_finished_ns())
+        self._spans.maintain(self._window_states)
+
+    async def close(self) -> None:
+        """Save the state a last time, after polling has stopped."""
+        self._follow_clock()
+        await self._counters.close(self._counts)
+        await self._spans.close(self._window_states)
+
+    def _follow_clock(self) -> None:
+        """Apply a clock step to the windows, so that their spans are not saved with outdated times."""
+        clock, windows = self._clock, self.windows
+        if (
+            windows
+            and windows.plan.groups
+            and windows.is_clock_stepped(clock.wall_ns(), clock.monotonic_ns())
+        ):
+            self._hub.on_clock_step()
+
+    def _counts(self) -> list[Count]:
+        return self._kept.to_save(self._hub.counts())
+
+    def _window_states(self) -> Iterable[Count]:
+        return () if self.windows is None else self.windows.states_to_save(self._clock.monotonic_ns)
