@@ -55,7 +55,7 @@ class Succession:
         """The devices that remain."""
         return match(
             [Entry(name, item.uid, self._old_place(item)) for name, item in self.old.devices.items()],
-            [Entry(name, item.uid, _place(item.link, item)) for name, item in self.new.devices.items()],
+            [Entry(name, item.uid, self._new_place(item)) for name, item in self.new.devices.items()],
         )
 
     @cached_property
@@ -66,6 +66,8 @@ class Succession:
             old, new = self.old.devices[before].tags, self.new.devices[after].tags
             names = {tag: tag for tag in old} if old == new else match(_entries(old), _entries(new))
             pairs.update((f"{before}/{tag}", f"{after}/{now}") for tag, now in names.items())
+        if len(pairs) == sum(len(device.tags) for device in self.old.devices.values()):
+            return pairs
         left = [Entry(name, address=at) for name, at in self._old_field_points() if name not in pairs]
         if not left:
             return pairs
@@ -73,6 +75,20 @@ class Succession:
         free = {name: at for name, at in self._new_field_points() if at in wanted and name not in taken}
         moved = match(left, [Entry(name, address=at) for name, at in free.items()])
         return pairs | {old: new for old, new in moved.items() if self.is_same_field_point(old, new)}
+
+    def is_lost(self, identity: str) -> bool:
+        """Return whether a device or tag has this identity in the old outline, and none in the new one."""
+        device, slash, tag = identity.partition("/")
+        old, new = (devices.get(device) for devices in self._by_identity)
+        if old is None or (slash and not _has_tag(old, tag)):
+            return False
+        return new is None or bool(slash and not _has_tag(new, tag))
+
+    @cached_property
+    def _by_identity(self) -> list[dict[str, DeviceOutline]]:
+        return [
+            {item.uid or name: item for name, item in side.devices.items()} for side in (self.old, self.new)
+        ]
 
     def is_same_field_point(self, old_name: str, new_name: str) -> bool:
         """Return whether two tags have the same link, unit and address, whatever their names.
@@ -86,10 +102,32 @@ class Succession:
             return self.tags.get(old_name) == new_name
         before = self.old.devices[old_name.partition("/")[0]]
         after = self.new.devices[new_name.partition("/")[0]]
-        return self._old_place(before) == _place(after.link, after)
+        return self._old_place(before) == self._new_place(after)
+
+    @cached_property
+    def _new_peers(self) -> dict[str, str]:
+        """What each new link connects to. Several links may have the same peer."""
+        return {link.name: link.address or link.name for link in self.new.links}
+
+    @cached_property
+    def _old_peers(self) -> dict[str, str]:
+        """What each old link connected to, in terms of `_new_peers`.
+
+        A new address is a correction, unless links have traded addresses, which no `uid` makes the same peer.
+        """
+        old, new = {link.name: link.address for link in self.old.links}, self._new_peers
+        unchanged = {name: now for name, now in self.links.items() if old[name] == new[now]}
+        given_up = {old[name] for name in old.keys() - unchanged.keys()}
+        traded = given_up & {new[name] for name in new.keys() - unchanged.values()}
+        return old | {
+            name: new[now] for name, now in self.links.items() if traded.isdisjoint((old[name], new[now]))
+        }
 
     def _old_place(self, device: DeviceOutline) -> str:
-        return _place(self.links.get(device.link, ""), device)
+        return _place(self._old_peers.get(device.link, ""), device)
+
+    def _new_place(self, device: DeviceOutline) -> str:
+        return _place(self._new_peers.get(device.link, device.link), device)
 
     def _old_field_points(self) -> Iterator[tuple[str, str]]:
         for name, device in self.old.devices.items():
@@ -97,7 +135,12 @@ class Succession:
 
     def _new_field_points(self) -> Iterator[tuple[str, str]]:
         for name, device in self.new.devices.items():
-            yield from _field_points(name, device, _place(device.link, device))
+            yield from _field_points(name, device, self._new_place(device))
+
+
+def _has_tag(device: DeviceOutline, identity: str) -> bool:
+    tag = device.tags.get(identity)
+    return (tag is not None and not tag.uid) or any(item.uid == identity for item in device.tags.values())
 
 
 def _place(link: str, device: DeviceOutline) -> str:

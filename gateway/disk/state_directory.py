@@ -134,6 +134,7 @@ def is_backed_up(name: str) -> bool:
         FLEET_AGENT,
         FLEET_PROGRAMS,
         FLEET_UPDATES,
+        OUTLINE,
         PULSES,
         UNSAVED_ALARMS,
     }
@@ -159,7 +160,6 @@ def is_gateway_data(name: str) -> bool:
             RESET_REQUEST,
             AUDIT_RESERVE,
             BACKLOG_AT_STOP,
-            OUTLINE,
             DOCUMENT_ROUTING,
         }
         and STAGED not in name

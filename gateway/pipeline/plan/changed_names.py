@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 import msgspec
@@ -71,9 +71,8 @@ def name_consequences(change: Change) -> list[Consequence]:
     """Return what is renamed, added and removed. It needs no state, so it can run in a thread."""
     succession = change.succession
     renames = [*_device_renames(succession), *_tag_renames(succession)]
-    remaining = set(succession.tags.values())
-    removed = [name for name in _tag_names(succession.old) if name not in succession.tags]
-    added = [name for name in _tag_names(succession.new) if name not in remaining]
+    removed = _unmatched(succession.old, succession.tags)
+    added = _unmatched(succession.new, succession.tags.values())
     entries = (
         Consequence(
             subject="renames",
@@ -100,6 +99,13 @@ def name_consequences(change: Change) -> list[Consequence]:
         _tag_list(removed, "removed"),
     )
     return [entry for entry in entries if entry.items]
+
+
+def _unmatched(outline: Outline, matched: Collection[str]) -> list[str]:
+    if len(matched) == sum(len(device.tags) for device in outline.devices.values()):
+        return []
+    names = set(matched)
+    return [name for name in _tag_names(outline) if name not in names]
 
 
 def _both(change: Change) -> tuple[OtherNames, OtherNames]:
