@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Iterable, Mapping
 
 from gateway.config.device_tags import per_template
-from gateway.config.models import ServerLink
+from gateway.config.model import uid_of
 from gateway.config.site import DeviceSpec, LinkSpec, Site, TagSpec
 from gateway.core.identity import Entry
 from gateway.core.outline import DeviceOutline, Outline, TagOutline
@@ -23,12 +23,12 @@ def outline_of(site: Site, devices: Iterable[str] | None = None) -> Outline:
 
 def _link(site: Site, spec: LinkSpec) -> Entry:
     model, device = spec.model, site.devices.get(spec.name)
-    uid = model.uid if isinstance(model, ServerLink) else None
+    uid = uid_of(model)
     if device is not None and device.model.host is not None:  # an implicit link is renamed with its device
-        uid = device.model.uid
+        uid = device.uids.device
     address = model.field_address()  # stored as a digest, because a URL may contain a secret
     digest = hashlib.sha256(f"{spec.driver} {spec.is_server} {address}".encode()).hexdigest()[:16]
-    return Entry(spec.name, uid or "", address and digest)
+    return Entry(spec.name, uid, address and digest)
 
 
 def _device(site: Site, spec: DeviceSpec) -> DeviceOutline:
@@ -39,6 +39,6 @@ def _device(site: Site, spec: DeviceSpec) -> DeviceOutline:
 
 def _tags(specs: Mapping[str, TagSpec]) -> dict[str, TagOutline]:
     return {
-        name: TagOutline(spec.model.uid or "", spec.model.field_address(), spec.point.type, spec.point.unit)
+        name: TagOutline(uid_of(spec.model), spec.model.field_address(), spec.point.type, spec.point.unit)
         for name, spec in specs.items()
     }
