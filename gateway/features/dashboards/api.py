@@ -14,6 +14,7 @@ from gateway.api.ports import Configuration, Ports
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.alarms import Alarms
+from gateway.core.identity import Identities
 from gateway.core.role import Role
 from gateway.features.dashboards.collection import Collection
 from gateway.features.dashboards.model import FORMER_NAMES_MAX, Dashboard, TrendView, is_same_name
@@ -47,15 +48,19 @@ VIEWS_MAX: Final = 200
 def routes(ports: Ports) -> tuple[Route, ...]:
     """Return the routes of dashboards and trend views."""
     parts = management(ports)
+
+    def identities() -> Identities:
+        return ports.host(Configuration).compiled().site.identities
+
     dashboards = Collection(
-        Folder(ports.filesystem, ports.state / FOLDER, Dashboard),
+        Folder(ports.filesystem, ports.state / FOLDER, Dashboard, identities),
         noun="dashboard",
         count_max=DASHBOARDS_MAX,
         parts=parts,
         clock=ports.clock,
     )
     views = Collection(
-        Folder(ports.filesystem, ports.state / VIEWS_FOLDER, TrendView),
+        Folder(ports.filesystem, ports.state / VIEWS_FOLDER, TrendView, identities),
         noun="trend view",
         count_max=VIEWS_MAX,
         parts=parts,

@@ -12,5 +12,5 @@ FEATURE: Final = Feature(
         ("/api/v1/dashboards", "/api/v1/dashboard-tags", "/api/v1/trend-views"), "api:routes"
     ),
     pages=("pages:PAGES",),
-    removal_warnings="removal:warnings",
+    change_plan="removal:consequences",
 )

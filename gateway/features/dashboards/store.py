@@ -8,14 +8,17 @@ from __future__ import annotations
 import hashlib
 import itertools
 import re
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final, Generic, NamedTuple, TypeVar
 
 import msgspec
 
 from gateway.core.errors import StorageError
+from gateway.core.identity import Identities
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
+from gateway.features.dashboards.identities import with_identities, with_names
 from gateway.features.dashboards.model import Saved, is_same_name
 
 Item = TypeVar("Item", bound=Saved)
@@ -30,7 +33,7 @@ FILE_BYTES_MAX: Final = 1 << 20
 
 
 class Stored(NamedTuple, Generic[Item]):
-    """An item with its file name and a version that changes whenever the file does."""
+    """An item with its file name and a version that changes with the file and with the names of its tags."""
 
     item: Item
     file: str
@@ -58,11 +61,19 @@ class Listing(NamedTuple, Generic[Item]):
 class Folder(Generic[Item]):
     """A directory of items of one type. Every method blocks and raises `StorageError`."""
 
-    def __init__(self, filesystem: FileSystem, directory: Path, kind: type[Item]) -> None:
+    def __init__(
+        self,
+        filesystem: FileSystem,
+        directory: Path,
+        kind: type[Item],
+        identities: Callable[[], Identities] = Identities,
+    ) -> None:
+        """The files have identities, and the items have the names that `identities()` gives them."""
+        self._identities: Final = identities
         self.directory: Final = directory
         self._filesystem: Final = filesystem
         self._kind: Final = kind
-        self._parsed: dict[str, Item] = {}  # by version; displays poll, and validation is the slow part
+        self._parsed: dict[str, tuple[str, Identities, Stored[Item]]] = {}  # by file, because displays poll
 
     def read(self) -> Listing[Item]:
         """Read all files."""
@@ -79,12 +90,12 @@ class Folder(Generic[Item]):
                 first = by_name.setdefault(entry.item.name.casefold(), entry)
                 if first is not entry:
                     damaged.append(DamagedFile(file, f"{first.file} already has the name {entry.item.name}"))
-        self._parsed = {entry.version: entry.item for entry in by_name.values()}
+        self._parsed = {entry.file: self._parsed[entry.file] for entry in by_name.values()}
         return Listing([by_name[name] for name in sorted(by_name)], damaged)
 
     def write(self, item: Item, file: str = "") -> Stored[Item]:
         """Write an item atomically and durably, to `file` or else to a new file."""
-        data = file_text(item)
+        data = file_text(with_identities(item, self._identities()))
         file = file or self._unused(
             re.sub(r"[^a-z0-9]+", "-", item.name.lower()).strip("-") or "page", SUFFIX
         )
@@ -93,7 +104,7 @@ class Folder(Generic[Item]):
             replace_file(self._filesystem, self.directory / file, data)
         except OSError as error:
             raise self._error(file, "written", error) from error
-        return Stored(item, file, _version(data))
+        return self._parse(file, data)
 
     def delete(self, file: str) -> None:
         """Delete a file durably."""
@@ -119,8 +130,16 @@ class Folder(Generic[Item]):
             data = file.pread(size, 0)
         finally:
             file.close()
-        version = _version(data)
-        return Stored(self._parsed.get(version) or msgspec.json.decode(data, type=self._kind), name, version)
+        return self._parse(name, data)
+
+    def _parse(self, file: str, data: bytes) -> Stored[Item]:
+        digest, identities = _version(data), self._identities()
+        if file not in self._parsed or self._parsed[file][:2] != (digest, identities):
+            stored = msgspec.json.decode(data, type=self._kind)
+            item = with_names(stored, identities)
+            version = digest if item == stored else _version(data + file_text(item))
+            self._parsed[file] = digest, identities, Stored(item, file, version)
+        return self._parsed[file][2]
 
     def _names(self) -> list[str]:
         try:

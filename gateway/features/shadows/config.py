@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -145,6 +145,15 @@ def shadows_of(site: Site) -> tuple[ShadowSpec, ...]:
     return () if spec is None else spec.shadows
 
 
+def shadow_topic(model: Sync, gateway_names: Mapping[str, str], device: str) -> str:
+    """Return the topic that identifies a device's shadow, given the names of the site and the gateway."""
+    names = {"site": "", **gateway_names, "device": device}
+    if model.cloud == "aws":
+        names = {key: cloud_topics.cloud_name(name) for key, name in names.items()}
+        return render_topic(f"{cloud_topics.aws_prefix(model.topic)}/update", names)
+    return f"{cloud_topics.TWIN}/{device}" if model.cloud else render_topic(model.topic, names)
+
+
 def read_sync(reading: Reading) -> SyncSpec | None:
     """Return the shadows that the section's rules describe, if there are any."""
     shadows = _SyncRules(reading).build()
@@ -223,7 +232,7 @@ class _SyncRules:
             return ""
         if model.cloud and uplink is not None:
             return self._claim_cloud(model, uplink, device, position)
-        topic = render_topic(model.topic, {"site": "", **topics.names, "device": device})
+        topic = shadow_topic(model, topics.names, device)
         owner = device or f"the documents {model.folder}"
         if uplink is not None:
             topics.claim(uplink, topic, TopicUse(position, "shadow", owner))
@@ -233,14 +242,10 @@ class _SyncRules:
 
     def _claim_cloud(self, model: Sync, uplink: UplinkSpec, device: str, position: FilePosition) -> str:
         """Reserve a cloud shadow's topics. Return the topic that identifies it, or "" if invalid."""
-        names = {"site": "", **self._topics.names, "device": device}
-        topic = f"{cloud_topics.TWIN}/{device}"
-        if model.cloud == "aws":
-            names = {key: cloud_topics.cloud_name(name) for key, name in names.items()}
-            topic = render_topic(f"{cloud_topics.aws_prefix(model.topic)}/update", names)
-            if problem := cloud_topics.aws_name_problem(topic):
-                self._errors.add((position, *problem))
-                return ""
+        topic = shadow_topic(model, self._topics.names, device)
+        if model.cloud == "aws" and (problem := cloud_topics.aws_name_problem(topic)):
+            self._errors.add((position, *problem))
+            return ""
         self._topics.claim(uplink, topic, TopicUse(position, "shadow", device))
         for topic_filter in cloud_topics.response_filters(topic):
             self._topics.count_subscription(uplink, topic_filter, position, noun="subscriptions")

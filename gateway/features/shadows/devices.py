@@ -70,19 +70,16 @@ class DeviceShadows:
         self.lag: Final = 0  # shadows never hold back a reader
         self.is_replaying: Final = False
 
-    def set(
-        self, planned: Iterable[PlannedShadow], side_of: Callable[[ShadowTopic], PeerSync], *, is_sure: bool
-    ) -> None:
-        """Set the shadows to share. For `is_sure`, see `Shadow`."""
-        previous, self._shadows = self._shadows, {}
+    def set(self, planned: Iterable[PlannedShadow], sides: Mapping[str, PeerSync], *, is_sure: bool) -> None:
+        """Set the shadows to share. `sides` is by `PlannedShadow.key`. For `is_sure`, see `Shadow`."""
+        previous, self._shadows = {shadow.side: shadow for shadow in self._shadows.values()}, {}
         for plan in planned:
-            topic = ShadowTopic(plan.uplink, plan.topic)
-            shadow = previous.get(topic)
-            if shadow is None:
-                shadow = Shadow(plan.device, side_of(topic), plan.tags, is_sure=is_sure)
+            topic, side = ShadowTopic(plan.uplink, plan.topic), sides[plan.key]
+            shadow = previous.get(side)
+            if shadow is None or shadow.device != plan.device:
+                shadow = Shadow(plan.device, side, plan.tags, is_sure=is_sure)
+                side.on_connected()
             shadow.set_tags(plan.tags)
-            rules = {f"desired/{tag}": synced.both_changed for tag, synced in plan.tags.items()}
-            shadow.side.set_policies(rules, self._now_ms())
             self._shadows[topic] = shadow
         for shadow in previous.values():
             if shadow not in self._shadows.values():

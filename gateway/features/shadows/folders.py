@@ -71,15 +71,17 @@ class SharedFolders:
         planned: Iterable[PlannedFolder],
         side_of: Callable[[ShadowTopic], PeerSync],
         known_of: Callable[[ShadowTopic], Mapping[str, Any]],
+        renamed: Mapping[ShadowTopic, ShadowTopic] | None = None,
     ) -> None:
         """Set the folders to share.
 
-        `known_of(topic)` returns the content of a folder's files at the last scan.
+        `known_of(topic)` returns the content of a folder's files at the last scan. `renamed` has the previous
+        topic of each folder, with the name that its uplink had.
         """
         before, self._folders = self._folders, {}
         for plan in planned:
             topic = ShadowTopic(plan.uplink, plan.topic)
-            folder = before.get(topic)
+            folder = before.get((renamed or {}).get(topic, topic))
             if folder is None or folder.directory.name != plan.name:
                 folder = self._create_folder(plan, side_of(topic), known_of(topic))
             elif folder.rule != plan.both_changed:

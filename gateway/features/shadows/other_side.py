@@ -67,6 +67,10 @@ class PeerSync:
                     write_unsplit(self.replica, path + name, rule, now_ms)
         self._rules = {path: rule for path, rule in rules.items() if rule in SPLITTING_RULES}
 
+    def policy(self, path: str, preferred: BothChanged) -> BothChanged:
+        """Return a policy that can read a path as it is stored: `preferred` if possible."""
+        return self._rules.get(path, "newest" if preferred in SPLITTING_RULES else preferred)
+
     def on_connected(self) -> None:
         """Schedule a new handshake after a reconnect, as messages on the old connection may
         have been lost.

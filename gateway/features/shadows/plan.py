@@ -7,12 +7,14 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.model import uid_of
 from gateway.config.site import Site
 from gateway.core.conflict_resolution import BothChanged
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout
-from gateway.features.shadows.config import shadows_of
+from gateway.features.shadows.config import shadow_topic, shadows_of
 from gateway.features.shadows.shadow import SyncedTag
+from gateway.features.shadows.storage import Owner
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.report import ReportPolicy
 from gateway.pipeline.plan.planners import PlanInput, Planner
@@ -25,6 +27,8 @@ class PlannedShadow(msgspec.Struct, frozen=True, kw_only=True):
 
     uplink: str
     topic: str
+    key: str  # of its stored replica
+    owner: Owner
     device: str
     tags: dict[str, SyncedTag]
     is_in_cloud: bool = False  # it uses the protocol of AWS IoT or Azure IoT Hub
@@ -35,6 +39,7 @@ class PlannedFolder(msgspec.Struct, frozen=True, kw_only=True):
 
     uplink: str
     topic: str
+    key: str  # of its stored replica
     name: str
     both_changed: BothChanged
 
@@ -56,9 +61,13 @@ def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
     shadows: list[PlannedShadow] = []
     folders: list[PlannedFolder] = []
     for spec in shadows_of(site):
+        uplink = (spec.uplink in site.uplinks and uid_of(site.uplinks[spec.uplink].model)) or spec.uplink
+        key = f"{uplink} {spec.topic}"
         if spec.documents is not None:
             name, rule = spec.documents.folder, spec.documents.both_changed
-            folders.append(PlannedFolder(uplink=spec.uplink, topic=spec.topic, name=name, both_changed=rule))
+            folders.append(
+                PlannedFolder(uplink=spec.uplink, topic=spec.topic, key=key, name=name, both_changed=rule)
+            )
             continue
         tags: dict[str, SyncedTag] = {}
         for synced in spec.points:
@@ -73,10 +82,14 @@ def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
                 within_ns=synced.model.within_ns,
                 is_led=synced.model.when == "leading",
             )
+        uids, names = site.devices[spec.device].uids, {"site": site.site, "gateway": site.name}
+        first_topic = shadow_topic(spec.points[0].model, names, uids.device or spec.device)
         shadows.append(
             PlannedShadow(
                 uplink=spec.uplink,
                 topic=spec.topic,
+                key=key,
+                owner=Owner(f"{uplink} {first_topic}", uids.tags),
                 device=spec.device,
                 tags=tags,
                 is_in_cloud=bool(spec.cloud),

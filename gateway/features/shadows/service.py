@@ -30,6 +30,7 @@ from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch, RunInThread
 from gateway.core.written_values import WrittenValues
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.ownerless import Ownerless
 from gateway.features.shadows.api import ShadowSource, format_value
 from gateway.features.shadows.cloud_topics import cloud_of, response_filters
 from gateway.features.shadows.clouds import TASK, CloudExchanges
@@ -39,7 +40,8 @@ from gateway.features.shadows.devices import DeviceShadows
 from gateway.features.shadows.folders import SharedFolders
 from gateway.features.shadows.messages import DesiredChange, ShadowMessageError, decode
 from gateway.features.shadows.other_side import PeerSync, SavedSide
-from gateway.features.shadows.plan import SyncPlan
+from gateway.features.shadows.owners import DeviceReplicas
+from gateway.features.shadows.plan import PlannedFolder, SyncPlan
 from gateway.features.shadows.sender import Publish, ShadowSender
 from gateway.features.shadows.storage import SavedShadows, ShadowStorage
 from gateway.features.shadows.views import ShadowPages, ShadowTopic
@@ -104,6 +106,7 @@ class SyncService(FlowService[SyncPlan]):
         configuration: Path,
         check: Callable[[Mapping[str, str]], Awaitable[Sequence[str]]],
         kinds: Kinds = NO_PLUGINS,
+        ownerless: Ownerless | None = None,
     ) -> None:
         """Create the service and load the saved shadows.
 
@@ -127,6 +130,11 @@ class SyncService(FlowService[SyncPlan]):
         self._load_error = ""  # the error if the saved shadows could not be read at startup
         self._save_error = ""
         self._saved = self._read()
+        self._replicas: Final = DeviceReplicas(self._saved, self._restore)
+        for key in self._replicas.sides:
+            del self._saved.sides[key]
+        self._folder_keys: dict[ShadowTopic, str] = {}
+        self._ownerless: Final = ownerless
         self._senders: dict[str, ShadowSender] = {}
         self._devices: Final = DeviceShadows(
             commands=commands,
@@ -199,10 +207,13 @@ class SyncService(FlowService[SyncPlan]):
         for uplink in uplinks:
             if uplink not in self._senders and uplink != CLUSTER:
                 self._senders[uplink] = ShadowSender(uplink, publish=self._publish, launch=self._launch)
-        self._devices.set(section.shadows, self._side, is_sure=self._saved.is_complete)
+        self._set_folders(section.folders)
+        self._replicas.apply(section.shadows, self._now_ms())
+        if self._ownerless is not None:
+            self._ownerless.report("desired values", self._replicas.detached, self._discard)
+        self._devices.set(section.shadows, self._replicas.sides, is_sure=self._saved.is_complete)
         in_cloud = {ShadowTopic(plan.uplink, plan.topic) for plan in section.shadows if plan.is_in_cloud}
         self._clouds.set({topic: shadow for topic, shadow in self._devices.shadows() if topic in in_cloud})
-        self._folders.set(section.folders, self._side, lambda place: self._saved.files.pop(_key(place), {}))
         return [(section.stream, (self._devices,))]
 
     def _exchange(self) -> ClusterExchange:
@@ -215,8 +226,25 @@ class SyncService(FlowService[SyncPlan]):
             )
         return self._cluster
 
-    def _side(self, shadow_topic: ShadowTopic) -> PeerSync:
-        saved = self._saved.sides.pop(_key(shadow_topic), None)
+    def _set_folders(self, plans: Sequence[PlannedFolder]) -> None:
+        previous = {key: topic for topic, key in self._folder_keys.items()}
+        keys = self._folder_keys = {ShadowTopic(plan.uplink, plan.topic): plan.key for plan in plans}
+        self._folders.set(
+            plans,
+            lambda topic: (
+                self._replicas.sides.pop(keys[topic], None)
+                or self._restore(self._saved.sides.pop(keys[topic], None))
+            ),
+            lambda topic: self._saved.files.pop(keys[topic], {}),
+            {topic: previous[key] for topic, key in keys.items() if key in previous},
+        )
+
+    def _discard(self, names: frozenset[str]) -> None:
+        if self._is_open:
+            self._replicas.discard(names)
+            self._request_save(True)
+
+    def _restore(self, saved: SavedSide | None) -> PeerSync:
         return PeerSync(saved or SavedSide(State(site=self._new_site())), new_site=self._new_site)
 
     def _new_site(self) -> str:
@@ -366,9 +394,15 @@ class SyncService(FlowService[SyncPlan]):
     # Persistence
 
     def _snapshot(self, *, is_complete: bool = False) -> SavedShadows:
-        sides = {_key(shadow_topic): side.to_saved() for shadow_topic, side in self._sides().items()}
-        files = {_key(shadow_topic): contents for shadow_topic, contents in self._folders.last_scan().items()}
-        return SavedShadows(sides, is_complete, files)
+        replicas, keys = self._replicas, self._folder_keys
+        sides = replicas.sides | {keys[topic]: side for topic, side in self._folders.sides().items()}
+        return SavedShadows(
+            sides={key: side.to_saved() for key, side in sides.items()},
+            is_complete=is_complete,
+            files={keys[topic]: contents for topic, contents in self._folders.last_scan().items()},
+            owners=dict(replicas.owners),
+            detached=dict(replicas.detached),
+        )
 
     def _request_save(self, is_urgent: bool) -> None:  # noqa: FBT001 - as `DeviceShadows` says
         self._is_saved = False
@@ -500,10 +534,6 @@ class SyncService(FlowService[SyncPlan]):
             yield Family(name=name, help=text, kind=kind, samples=(Sample(value),))  # type: ignore[arg-type]  # see above
 
 
-def _key(shadow_topic: ShadowTopic) -> str:
-    return f"{shadow_topic.uplink} {shadow_topic.topic}"
-
-
 def create(ports: Ports) -> SyncService:
     """Create the `sync` service."""
     configuration, uplinks = ports.host(Configuration), ports.host(UplinkMessages)
@@ -528,6 +558,7 @@ def create(ports: Ports) -> SyncService:
         configuration=configuration.directory,
         check=check,
         kinds=installed_kinds(),
+        ownerless=ports.host(Ownerless),
         connection=uplinks.connection,
         clock=ports.site_clock,
         filesystem=ports.filesystem,

@@ -14,14 +14,36 @@ from gateway.features.shadows.other_side import SavedSide
 FILE: Final = "shadows"
 
 
-class SavedShadows(msgspec.Struct, frozen=True):
-    """The persisted state of all shadows, keyed by uplink and topic."""
+class Owner(msgspec.Struct, frozen=True):
+    """The device and tags that the paths of a replica stand for."""
+
+    shadow: str  # the key that the replica would have if the device's name were its identity
+    uids: dict[str, str] = {}  # by tag name
+
+    def identity(self, tag: str) -> str:
+        """Return the identity of a tag's desired value, or "" for a name that a renamed tag has given up."""
+        if tag not in self.uids and tag in self.uids.values():
+            return ""
+        return f"{self.shadow} {self.uids.get(tag, tag)}"
+
+
+class DetachedValue(msgspec.Struct, frozen=True):
+    """A desired value that is in no replica."""
+
+    choices: list[Any]  # several if an operator must choose
+    at_ms: int
+
+
+class SavedShadows(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The persisted state of all shadows, keyed by the uplink's identity and the topic."""
 
     sides: dict[str, SavedSide] = {}
     # false if saved while the gateway was running, so the last changes may be missing
     is_complete: bool = True
     # content of the shared files at the last scan, with the same keys as `sides`
     files: dict[str, dict[str, Any]] = {}
+    owners: dict[str, Owner] = {}  # only where a `uid` is involved
+    detached: dict[str, DetachedValue] = {}  # by `Owner.identity`
 
 
 class ShadowStorage:

@@ -30,6 +30,7 @@ TRANSIENT_CAUSES: Final = frozenset(
 MERGED: Final = frozenset({"sum", "fields", "set"})
 UNTIMED: Final = "untimed-"  # site name prefix for desired values that have no timestamp
 MISSED: Final = "missed-"  # likewise, for values that a cloud did not deliver when they were set
+RENAMED: Final = "renamed-"  # likewise, for values that followed a rename
 RETRY_NS: Final = 1_000_000_000  # first retry delay; it doubles with each retry
 RETRY_NS_MAX: Final = 30_000_000_000
 CONCURRENT_MAX: Final = 16  # maximum number of concurrent commands, across all shadows
@@ -147,7 +148,7 @@ class DesiredWriter:
             attempt = tries[pending.tag] = _WriteAttempt((pending.at_ms, pending.site), since_ns=now_ns)
             is_merged = shadow.tags[pending.tag].both_changed in MERGED
             # the value comes from a command that a gateway has already executed
-            if is_gateway(pending.site) and not is_merged:
+            if is_gateway(pending.site) and not is_merged and not pending.site.startswith(RENAMED):
                 attempt.done_ns = now_ns
         if attempt.is_running:
             return ""
@@ -165,6 +166,8 @@ class DesiredWriter:
         elif pending.site.startswith(MISSED):
             attempt.is_over = True
             attempt.reason = "set while the gateway was not listening, so its age is unknown: confirm it"
+        elif pending.site.startswith(RENAMED):  # it may have been written under the old name
+            attempt.is_over, attempt.reason = True, "set before the tag was renamed or removed: confirm it"
         elif not attempt.is_over and age_ns > within_ns:
             if (shadow.reading(pending.tag) or (None,))[0] is None:
                 return attempt.reason  # there is no reading, so the device may already have the value

@@ -15,6 +15,7 @@ from gateway.api.management.router import Router
 from gateway.api.request import Caller, Request
 from gateway.config.load import load
 from gateway.core.alarms import Alarms
+from gateway.core.identity import Identities
 from gateway.core.role import Role
 from gateway.disk.audit.access import AccessAudit
 from gateway.disk.filesystem import RealFileSystem
@@ -37,7 +38,10 @@ class DashboardRig:
         self.runner, self.worker = asyncio.Runner(), Worker("test")
         audit = AccessLog(AccessAudit(self.audit_disk, state), clock=SystemClock(), worker=self.worker)
         parts = SimpleNamespace(audit=audit, worker=self.worker)
-        compiled = compile_site(load(config, kinds())) if config else SimpleNamespace(shown=())
+        self.site = SimpleNamespace(identities=Identities())
+        compiled = (
+            compile_site(load(config, kinds())) if config else SimpleNamespace(shown=(), site=self.site)
+        )
         ports = SimpleNamespace(
             state=state,
             filesystem=disk or RealFileSystem(),

@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
+from gateway.core.identity import Identities, Uids
 from gateway.features.dashboards.api import DASHBOARDS_MAX, VIEWS_MAX
 from gateway.features.dashboards.model import ALARM_LISTS_MAX, NAME_MAX, WIDGETS_MAX
 from tests.declared_limits import reaches
@@ -190,3 +191,25 @@ def test_trend_views_are_limited(rig):
     for number in range(VIEWS_MAX - 1):
         (rig.folder / f"trend-views/{number}.json").write_text(json.dumps({"name": str(number), **VIEW}))
     assert [rig.request(f"PUT /trend-views/{name}", VIEW)[0] for name in ("Last", "More")] == [201, 409]
+
+
+def test_widgets_and_views_follow_identities(rig):
+    version = rig.create("Hall", HEAT, {"kind": "alarms", "device": "oven"})["version"]
+    rig.request("PUT /trend-views/Day", VIEW)
+
+    def shown(**uids):
+        rig.site.identities = Identities(uids)
+        dashboard = rig.request("GET /dashboards/Hall")[1]
+        assert (
+            rig.request("PATCH /dashboards/Hall", {key: dashboard[key] for key in ("version", "widgets")})[0]
+            == 200
+        )
+        value, alarms = dashboard["widgets"]
+        assert rig.request("GET /trend-views")[1]["views"][0]["tags"] == value["tags"]
+        return *value["tags"], alarms["device"]
+
+    rig.site.identities = Identities({"kiln": Uids("oven")})
+    assert rig.request("PATCH /dashboards/Hall", {"version": version, "widgets": [HEAT]})[0] == 409
+    assert shown(kiln=Uids("oven", {"temp": "heat"})) == ("kiln/temp", "kiln")
+    assert shown(oven=Uids("another")) == ("oven/heat.removed", "oven.removed")
+    assert shown() == ("oven/heat", "oven")
