@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator
-from typing import Annotated, ClassVar, Final, Literal
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Annotated, Any, ClassVar, Final, Literal
 from urllib.parse import quote, unquote
 
 from pydantic import AfterValidator, Field
@@ -189,6 +189,14 @@ class HttpDevice(MessageKeys, Device):
         description="Paths and the values that they must have, for devices that share a path: `{id: 7}`. A "
         "field that the record lacks is looked up in the body.",
     )
+
+    @classmethod
+    def settings_from_name(
+        cls, name: str, settings: Mapping[str, Any], link: Mapping[str, Any]
+    ) -> dict[str, Any]:
+        default = "/{device}" if link.get("listen") and not settings.get("where") else ""
+        path = str(settings.get("path") or default)
+        return {"path": path.replace("{device}", name)} if "{device}" in path else {}
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

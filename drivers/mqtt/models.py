@@ -16,7 +16,7 @@ from gateway.client.messages.payloads import Format
 from gateway.client.messages.templates import render_command
 from gateway.client.mqtt.link import BrokerLink
 from gateway.client.mqtt.wire.topics import covers, has_wildcard, is_shared, topic_filter_error
-from gateway.config.device_patterns import DiscoveringDevice
+from gateway.config.device_patterns import DiscoveringDevice, default_prefix
 from gateway.config.form_hints import FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.model import Model
@@ -165,6 +165,17 @@ class MqttDevice(MessageKeys, DiscoveringDevice):
             and not any(is_within(excluded, topic) for excluded in self.exclude)
         )
 
+    @classmethod
+    def settings_from_name(
+        cls,
+        name: str,
+        settings: Mapping[str, Any],
+        link: Mapping[str, Any],  # noqa: ARG003 - it has no topics
+    ) -> dict[str, Any]:
+        if has_wildcard(str(settings.get("topic"))):  # `{device}` stands for each discovered device
+            return {} if "prefix" in settings else {"prefix": default_prefix(name)}
+        return _topics_with_name(settings, name)
+
     def field_address(self) -> str:
         return " ".join([self.topic, *format_where(self.where)])
 
@@ -176,6 +187,22 @@ class MqttDevice(MessageKeys, DiscoveringDevice):
         yield from super().problems()
         for problem in self.availability.problems() if self.availability else ():
             yield Problem(("availability", *problem.path), problem.found, problem.expected)
+
+
+def _topics_with_name(settings: Mapping[str, Any], name: str) -> dict[str, Any]:
+    """Return the topics that contain `{device}`, nested as in `settings`, with the name filled in."""
+    topics: dict[str, Any] = {}
+    for key, value in settings.items():
+        if isinstance(value, dict):
+            if nested := _topics_with_name(value, name):
+                topics[key] = nested
+        elif key in {"topic", "availability"} and "{device}" in str(value):
+            texts = [
+                str(text).replace("{device}", name)
+                for text in (value if isinstance(value, list) else [value])
+            ]
+            topics[key] = texts if isinstance(value, list) else texts[0]
+    return topics
 
 
 class MqttWrite(Write):

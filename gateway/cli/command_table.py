@@ -27,6 +27,7 @@ BUILTIN_COMMANDS: Final = {
     "maps": CliCommand("maps:maps_", "set up", "List the device maps available to `use:`."),
     "plan": CliCommand("plan:plan", "set up", "Estimate link, network and disk load."),
     "points": CliCommand("points:points", "set up", "Export the signal list of a configuration."),
+    "rename": CliCommand("rename:rename", "set up", "Rename a device, tag, uplink or link."),
     "schema": CliCommand("schema:schema", "set up", "Write the configuration's JSON Schema for editors."),
     "test-maps": CliCommand(
         "map_cases:test_maps", "set up", "Run the test cases of maps and configurations."

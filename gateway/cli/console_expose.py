@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import os
 import socket
-import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import BinaryIO, Final, cast
+from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
 
 from gateway.api.reload import RELOAD_PATH, ReloadResult
+from gateway.cli.config_edit import replace_config_file
 from gateway.cli.console_address import configured_url, read_status
 from gateway.cli.reload import RELOAD_TIMEOUT_S
 from gateway.config.editing.document import EditError
@@ -24,7 +23,6 @@ from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.config.values import HostPort
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.disk.durable import replacing
 from gateway.disk.state_directory import configuration_change
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.access_audit import audited
@@ -57,11 +55,11 @@ def expose_console(config: Path, state: Path, listen: HostPort, say: Callable[[s
     path, old, new = _edit(file, state, listen)
     after = load(file, kinds(state=state, instead={path: new}))
     with audited(state, "expose-console", str(listen)):
-        _replace(path, new)
+        replace_config_file(path, new)
         try:
             outcome = _apply(state, after) if is_running else "It applies when the gateway starts."
         except GatewayError as error:
-            _replace(path, old)
+            replace_config_file(path, old)
             _reload(state)
             raise GatewayError(f"{error}; the previous address is restored") from error
     say(f"Set console: listen to {listen} in {path}. {outcome}")
@@ -119,23 +117,3 @@ def _reload(state: Path) -> None:
     response = call("POST", RELOAD_PATH, state, {}, timeout_s=RELOAD_TIMEOUT_S)
     if errors := msgspec.json.decode(response, type=ReloadResult).errors:
         raise ConfigError("\n".join(errors))
-
-
-def _replace(path: Path, data: bytes) -> None:
-    """Replace a file atomically, with the same owner and mode.
-
-    Root may run this in a directory that the gateway's user can write, so the new file is changed only
-    through its descriptor.
-    """
-    try:
-        old = path.stat()
-        with (
-            tempfile.NamedTemporaryFile(dir=path.parent, prefix=f".{path.name}.", delete=False) as draft,
-            replacing(path, cast("BinaryIO", draft)),
-        ):
-            draft.write(data)
-            if os.geteuid() == 0:
-                os.fchown(draft.fileno(), old.st_uid, old.st_gid)
-            os.fchmod(draft.fileno(), old.st_mode & 0o777)
-    except OSError as error:
-        raise GatewayError(f"cannot write {path}: {error.strerror or error}") from error

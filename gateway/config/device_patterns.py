@@ -78,7 +78,12 @@ class DiscoveringDevice(Device):
 
     def name_prefix(self, pattern: str) -> str:
         """Return the start of the discovered devices' names, given the name of this entry."""
-        return f"{pattern[: _PREFIX_SIZE - 1]}-" if self.prefix is None else self.prefix
+        return default_prefix(pattern) if self.prefix is None else self.prefix
+
+
+def default_prefix(pattern: str) -> str:
+    """Return the start of the names of a pattern's devices if it has no `prefix`."""
+    return f"{pattern[: _PREFIX_SIZE - 1]}-"
 
 
 def device_name(prefix: str, label: str, taken: Container[str]) -> str:

@@ -15,8 +15,9 @@ import msgspec
 
 from gateway.config.draft import DraftTag, tag_lines
 from gateway.config.faults import Collector
-from gateway.config.identities import device_identity
+from gateway.config.identities import device_identity, text_in
 from gateway.config.kinds import Kinds
+from gateway.config.model import UID
 from gateway.config.reader import read
 from gateway.config.scalars import did_you_mean
 from gateway.config.site import DeviceSpec
@@ -124,7 +125,7 @@ class DiscoveredTags:
                 continue
             use = node.items.get("use")
             template = child_mapping(templates, None if use is None else to_python(use))
-            if _discovers_tags(node) or _discovers_tags(template):
+            if discovers_tags(node) or discovers_tags(template):
                 errors.discovering_devices.add(name)
                 identity = device_identity(root, self._kinds, name)
                 discovered = self._read(name, identity, devices.places[name], errors)
@@ -202,7 +203,9 @@ class DiscoveredTags:
         addressed = {
             key for key, tag in configured.items.items() if isinstance(tag, Mapping) and "at" in tag.items
         }
-        tags = merge_nodes(discovered, configured)
+        uids = (text_in(configured)((key, UID)) for key in configured.items)
+        renamed = [uid for uid in uids if uid and uid not in configured.items]
+        tags = merge_nodes(without(discovered, *renamed), configured)
         addresses = (child_mapping(discovered, key).items.get("at") for key in discovered.items)
         self.addresses[device] = frozenset(str(to_python(at)) for at in addresses if at is not None)
         self.names[device] = frozenset(
@@ -220,7 +223,10 @@ def describe_discovered(devices: Iterable[DeviceSpec]) -> Iterator[str]:
             yield f"{device.name}: {tags} discovered on the device, stored in {device.found_in}"
 
 
-def _discovers_tags(device: Mapping) -> bool:
+def discovers_tags(device: Node | None) -> bool:
+    """Return whether a device or template has a key that makes its driver discover tags."""
+    if not isinstance(device, Mapping):
+        return False
     watch = device.items.get(WATCH)  # other drivers use `watch` with different values and meanings
     return MATCH in device.items or (watch is not None and to_python(watch) == "health")
 

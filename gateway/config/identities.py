@@ -96,12 +96,12 @@ def check_rules(rules: Iterable[PublishRule], errors: Collector) -> None:
         first = seen.setdefault((rule.uplink, rule.model.identity), rule)
         if first is rule:
             continue
-        entry = (
-            errors.position_of((*rule.path, UID)),
-            f"a second rule with the identity '{rule.model.identity}' for the uplink {rule.uplink}",
+        found = f"a second rule with the identity '{rule.model.identity}' for the uplink {rule.uplink}"
+        expected = (
             f"a uid of its own on the rule that is new, such as uid: rule-{rule.index + 1} "
-            f"(first: {errors.position_of(first.path)})",
+            f"(first: {errors.position_of(first.path)})"
         )
+        entry = errors.position_of((*rule.path, UID)), found, expected
         if rule.model.uid or first.model.uid:
             errors.add(entry)
         elif not errors:

@@ -369,6 +369,19 @@ class Device(Model):
         address = tag.field_address()
         return (f"{self.field_address()} {address}",) if address else ()
 
+    @classmethod
+    def settings_from_name(
+        cls,
+        name: str,  # noqa: ARG003 - used by subclasses
+        settings: Mapping[str, Any],  # noqa: ARG003 - used by subclasses
+        link: Mapping[str, Any],  # noqa: ARG003 - used by subclasses
+    ) -> dict[str, Any]:
+        """Return the nested keys whose values follow from the device's name, so that a rename can keep them.
+
+        `settings`, which includes the template and the tags, and `link` are as written, and not validated.
+        """
+        return {}
+
     def station(self) -> str:
         """Return the device's number on its link (`{unit}` in topics) as text, or an empty string if it has
         none.

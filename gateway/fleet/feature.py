@@ -12,7 +12,14 @@ from gateway.core.feature import CliCommand, Feature, Files, Process, Section, S
 FEATURE: Final = Feature(
     contract=1,
     requires=("cluster", "alarms"),
-    sections={"fleet": Section("config:FleetSection", read="config:read_fleet", has_webhooks=True)},
+    sections={
+        "fleet": Section(
+            "config:FleetSection",
+            read="config:read_fleet",
+            has_webhooks=True,
+            references={"line": ("uplinks",)},
+        )
+    },
     routes={
         "/api/v1/fleet": "api:routes",
         "/api/v1/updates": "api:routes",

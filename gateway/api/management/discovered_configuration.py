@@ -139,15 +139,16 @@ class _Addition:
             if same is not None:
                 self._remarks.append(f"{name} is already configured as {same} and is skipped")
                 return ""
-        if name not in existing:
+        uids = [entry.get("uid") for entry in existing.values() if isinstance(entry, dict)]
+        if name not in existing and name not in uids:
             return name
-        if section == "links" and (name == self._scanned or _includes_settings(existing[name], value)):
+        if section == "links" and (name == self._scanned or _includes_settings(existing.get(name), value)):
             return ""
-        if existing[name] == value:
+        if existing.get(name) == value:
             return ""
         preferred = f"{value['link']}-{name}" if section == "devices" and "link" in value else f"{name}-2"
         free, number = preferred, 3
-        while free in existing:
+        while free in existing or free in uids:
             free, number = f"{name}-{number}", number + 1
         self._renamed[section][name] = free
         return free

@@ -9,6 +9,7 @@ from typing import Any, ClassVar, Final, Literal
 
 import msgspec
 
+from gateway.config.discovered_tags import discovers_tags
 from gateway.config.editing.document import (
     Collection,
     Document,
@@ -22,6 +23,7 @@ from gateway.config.editing.document import (
     value_of,
 )
 from gateway.config.editing.inherited import array_of, inherited_settings, inherited_tag
+from gateway.config.editing.name_settings import keep_name_settings
 from gateway.config.editing.references import NameChanges, update_references
 from gateway.config.editing.rule_uids import RuleIdentities
 from gateway.config.editing.short_forms import merged, override_for, replacement, updated, with_value
@@ -92,6 +94,7 @@ def apply_operations(
     saved = cache(saved or (lambda: workspace))
     has_rules = names.names or any(operation.path[0] in {"publish", "uplinks"} for operation in operations)
     rules = RuleIdentities(workspace, names, saved) if has_rules else None
+    keep_name_settings(workspace, saved)
     update_references(workspace, names)
     keep_identities(workspace, saved)
     if rules is not None:
@@ -224,10 +227,21 @@ class _Editor:
                 is_tag and inherited_tag(self._workspace, _template_of(chain), name)
             ):
                 raise EditError(f"{_label(new_path)} already exists: choose another name", path=new_path)
+            if is_tag and self._is_discovered(path, entry):
+                raise EditError(
+                    f"the tag {path[3]} has the name under which it was discovered: give it `at` first"
+                )
             parent.rename(entry, new_path[-1])
             self._record_move(chain)
             self._named.add((*_first_path(chain[:-1]), name))
         return new_path
+
+    def _is_discovered(self, path: Path, tag: Entry) -> bool:
+        """Return whether an entry only adds settings to a discovered tag."""
+        workspace = self._workspace
+        owners = map(workspace.node_at, (path[:2], ("templates", workspace.text_at((*path[:2], "use")))))
+        has_source = _key_of(tag, "at") is not None or _key_of(tag, "expr") is not None
+        return not has_source and any(map(discovers_tags, owners))
 
     def _add(self, operation: Operation, document: Document, local: Path, entry: Entry | None) -> int | None:
         """Add a key, or append to a list and return the index of the new item."""

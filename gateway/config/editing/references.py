@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Final
 
 from gateway.config.editing.document import (
@@ -26,7 +27,7 @@ from gateway.config.feature_sections import declared_sections
 _DEVICES: Final[Path] = ("devices",)
 _SECTION_OF_KEY: Final = {"link": "links", "uplink": "uplinks", "scan": "scan", "use": "templates"}
 _SECTION_OF_ATTRIBUTE: Final = {"link": "links", "device": "devices", "template": "templates"}
-_PATTERN_KEYS: Final = frozenset({"match", "from", "to", "quality", "expr", "link", "template"})
+_PATTERN_KEYS: Final = frozenset({"match", "from", "to", "quality", "expr", "while", "link", "template"})
 _FREE_FORM: Final = frozenset({"attributes", "headers", "body", "fields", "enum", "flags"})
 _IN_EXPRESSION: Final = re.compile(r"""'[^']*'|"[^"]*"|[\w*][\w.*/-]*+(?!\s*\()|[\w.]+""")
 _DEVICE_WILDCARD: Final = re.compile(rb"\*[\w.-]*/")
@@ -46,6 +47,7 @@ class NameChanges:
     def __init__(self) -> None:
         self.names: Final[dict[Path, str | None]] = {}  # the new name; None if removed
         self.reused: Final[set[Path]] = set()  # old names that now belong to another entry
+        self.implied: Final[dict[Path, str]] = {}  # tags that are renamed through their template or array
 
     def new_path(self, path: Path) -> Path:
         """Return the path that an entry has after the renames."""
@@ -54,6 +56,8 @@ class NameChanges:
     def name(self, collection: Path, name: str, is_new: bool) -> str:  # noqa: FBT001 - a `Rewrite`
         """Return the new name of an entry of a collection. Raises `_RemovedError`."""
         path = (*collection, name)
+        if path in self.implied:
+            return self.implied[path]
         if path not in self.names or (path in self.reused and (is_new or self.names[path] is None)):
             return name
         if (new_name := self.names[path]) is None:
@@ -67,23 +71,19 @@ class NameChanges:
         new_tag = self.name(("devices", device, "tags"), tag, is_new)
         return f"{sign}{self.name(_DEVICES, device, is_new)}{slash}{new_tag}"
 
-    def server_point(self, text: str, is_new: bool) -> str:  # noqa: FBT001 - a `Rewrite`
-        """Return `link/address` with the link's new name."""
-        link, slash, address = text.partition("/")
-        return f"{self.name(('links',), link, is_new)}{slash}{address}"
+    def first_part(self, collection: Path, text: str, is_new: bool) -> str:  # noqa: FBT001 - a `Rewrite`
+        """Return a text such as `link/address` with the new name of its first part."""
+        name, slash, rest = text.partition("/")
+        return f"{self.name(collection, name, is_new)}{slash}{rest}"
 
-    def expression(self, device: str, text: str, is_new: bool) -> str:  # noqa: FBT001 - a `Rewrite`
-        """Return an expression of a tag of `device` with the new names."""
+    def expression(self, owner: Path, text: str, is_new: bool) -> str:  # noqa: FBT001 - a `Rewrite`
+        """Return an expression of a tag of the device or template `owner` with the new names."""
 
         def replace(match: re.Match[str]) -> str:
             word = match[0]
             if word[0] in "'\"" or word in _VARIABLES or text[match.end() :].lstrip().startswith("("):
                 return word
-            return (
-                self.pattern(word, is_new)
-                if "/" in word
-                else self.name(("devices", device, "tags"), word, is_new)
-            )
+            return self.pattern(word, is_new) if "/" in word else self.name((*owner, "tags"), word, is_new)
 
         return _IN_EXPRESSION.sub(replace, text)
 
@@ -100,10 +100,12 @@ def update_references(workspace: Workspace, changes: NameChanges) -> None:
     # Many devices have tags of the same name, but a reference from another file also names the device.
     words = {str(path[1] if is_tags(path[:3]) else path[-1]) for path in changes.names}
     selections = Selections(workspace, changes.names)
+    changes.implied.update(item for item in selections.renamed_tags() if item[0] not in changes.names)
     words |= {rename.old.partition("/")[0] for rename in selections.renames}
     if any(changes.names.values()):  # wildcards select an entry without naming it
         words.add("where")
     if selections.renames:
+        words.add("rename")
         contents = workspace.contents.values()
         words |= {found.decode() for data in contents for found in _DEVICE_WILDCARD.findall(data)}
     for document in list(workspace.documents_with(words)):
@@ -150,9 +152,13 @@ class _References:
         has_names = (len(path) == 1 and path[0] in {*_SECTION_OF_KEY.values(), *_DEVICES}) or is_tags(path)
         rewrite_key = self._key_rewrite(path) if node.is_mapping else None
         renames = []
+        if path in {("publish", "*"), ("commands", "*")} and self._selections.renames:
+            is_changed = self._keep_receiver_names(node, path)
         for entry in node.current():
             here = (*path, entry.first_key if node.is_mapping else "*")
-            if rewrite_key is not None and isinstance(entry.key, str):
+            if is_tags(path) and here in self._changes.implied:  # an override follows its template's tag
+                renames.append((entry, self._apply(self._name_in(path), str(entry.key), entry, here)))
+            elif rewrite_key is not None and isinstance(entry.key, str):
                 key = self._apply(rewrite_key, entry.key, entry, here)
                 renames += [(entry, key)] if key != entry.key else []
                 if path[-1] == "points" and entry.start != NEW:
@@ -176,6 +182,32 @@ class _References:
         node.is_changed |= is_changed
         return is_changed
 
+    def _keep_receiver_names(self, rule: Collection, path: Path) -> bool:
+        """Update the keys of a rule's `rename: tag`, and return whether that changed them."""
+        rename, match = rule.find("rename"), rule.find("match")
+        if rename is None or not isinstance(rename.value, Collection) or rename.value.is_changed:
+            return False
+        entry = rename.value.find("tag")
+        if entry is None or not isinstance(table := entry.value, Collection) or not table.is_mapping:
+            return False
+        with self._refusing(entry, (*path, "rename", "tag")):
+            wanted = self._selections.keep_table(_texts(match) if match else ["*/*"], value_of(table))
+            if wanted == value_of(table):
+                return False
+            if reason := self._workspace.read_only(self._document.name):
+                raise SelectionError(", ".join(map(str, table.by_key)), f"would have to change, but {reason}")
+        unused = [item for item in table.current() if item.key not in wanted]
+        for name, value in wanted.items():
+            if table.find(name) is None and unused:
+                table.rename(unused.pop(0), name)
+            item = table.find(name) or table.add(name, Leaf(value))
+            if value_of(item.value) != value:
+                item.value = Leaf(value)
+        for item in unused:
+            table.remove(item)
+        rename.value.is_changed = table.is_changed = True
+        return True
+
     def _keep_selection(self, parent: Collection, entry: Entry, path: Path, before: list[str]) -> bool:
         """Keep the patterns in `entry` selecting the same tags, and return whether that changed them.
 
@@ -194,7 +226,7 @@ class _References:
             targets = [text for name in ("to", "quality") if (to := parent.find(name)) for text in _texts(to)]
             is_paired = any("*" in text for text in targets)
             selections.check(before[0], _texts(entry)[0], uses_wildcards=is_paired)
-        elif key == "expr" and section in WITH_TAGS:
+        elif key in {"expr", "while"} and section in WITH_TAGS:
             words = (_IN_EXPRESSION.findall(text) for text in (before[0], _texts(entry)[0]))
             for old, new in zip(*words, strict=False):
                 if "*" in old and old[0] not in "'\"":
@@ -264,6 +296,10 @@ class _References:
     def _key_rewrite(self, path: Path) -> Rewrite | None:
         if path == ("expose", "*", "points") or self._declared.get(path) == [("device/tag",)]:
             return self._changes.pattern
+        if path[:1] == ("links",) and path[2:3] == ("methods",):
+            if not path[3:]:  # `device/method`
+                return partial(self._changes.first_part, _DEVICES)
+            return self._changes.pattern if path[4:] == ("writes",) else None
         if path[-2:-1] == ("rename",) and path[-1] in _SECTION_OF_ATTRIBUTE:
             return self._name_in((_SECTION_OF_ATTRIBUTE[str(path[-1])],))
         return None
@@ -281,12 +317,11 @@ class _References:
         if key in _SECTION_OF_KEY and (section in WITH_TAGS or key in {"link", "uplink"}):
             return self._name_in((_SECTION_OF_KEY[key],))
         if (section, key) == ("bridge", "point"):
-            return changes.server_point
-        if key == "tag" and section == "devices" and not is_tags(path[:3]):  # such as a watchdog's counter
+            return partial(changes.first_part, ("links",))
+        if key == "tag" and section in WITH_TAGS and not is_tags(path[:3]):  # such as a watchdog's counter
             return self._name_in((section, path[1], "tags"))
-        if key == "expr" and section in WITH_TAGS:
-            device = str(path[1]) if section == "devices" else ""
-            return lambda text, is_new: changes.expression(device, text, is_new)
+        if section in WITH_TAGS and (key in {"expr", "while"} or path[2:] == ("firmware", "when")):
+            return lambda text, is_new: changes.expression(path[:2], text, is_new)
         is_pattern = (key == "match" and section not in WITH_TAGS) or (
             section == "bridge" and key in {"from", "to", "quality"}
         )

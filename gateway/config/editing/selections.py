@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
 from typing import Final, NamedTuple
 
 from gateway.config import tree
-from gateway.config.editing.document import Path
-from gateway.config.editing.inherited import member_numbers, template_tags
+from gateway.config.editing.document import EditError, Path
+from gateway.config.editing.inherited import inherited_tag, member_numbers, template_tags
 from gateway.config.editing.style import is_tags
 from gateway.config.editing.workspace import Workspace
 from gateway.config.repeat import NUMBER
@@ -96,6 +97,36 @@ class Selections:
         if unused and all(pattern.startswith(EXCLUDE) for pattern in (*kept, *added)):
             raise SelectionError(min(unused), "would no longer match any tag")
         return unused, list(dict.fromkeys(added))
+
+    def renamed_tags(self) -> Iterator[tuple[Path, str]]:
+        """Yield the path and new name of each renamed tag, as if its device listed it. Raises `EditError`."""
+        for (section, device), renames in self._renamed_tags.items():
+            counts = Counter(new for _, new in self._tags(str(device)) if section == "devices")
+            for old, new in renames:
+                path = (section, device, "tags", old.partition("/")[2])
+                if section == "devices":
+                    if counts[new] > 1:
+                        raise EditError(f"{new} already exists: choose another name", path=path)
+                    yield path, new.partition("/")[2]
+                elif inherited_tag(self._workspace, device, path[3]):
+                    yield path, new.partition("/")[2]
+
+    def keep_table(self, patterns: Sequence[str], table: Mapping[str, str]) -> dict[str, str]:
+        """Return a rule's `rename: tag` with the new names. `patterns` is its `match` before the renames.
+
+        Raises `SelectionError` if tags with the same name would need different entries.
+        """
+        pairs = {(old.partition("/")[2], new.partition("/")[2]) for old, new in self.renames}
+        affected = {name for pair in pairs if pair[0] != pair[1] for name in pair}
+        if affected.isdisjoint(table):
+            return dict(table)
+        is_selected, wanted = _selector(patterns), dict[str, str | None]()
+        for old, new in (pair for device in self._device_names for pair in self._tags(device)):
+            name, value = (new or "").partition("/")[2], table.get(old.partition("/")[2])
+            if name in affected and is_selected(old) and wanted.setdefault(name, value) != value:
+                raise SelectionError(name, "would apply to tags that have different names at the receiver")
+        kept = {name: value for name, value in table.items() if name not in affected}
+        return kept | {name: value for name, value in wanted.items() if value is not None}
 
     def check(self, before: str, after: str, *, uses_wildcards: bool = False) -> None:
         """Raise `SelectionError` if a single pattern, to which no name can be added, selects other tags.

@@ -71,7 +71,7 @@ def _keep_named(workspace: Workspace, saved: Saved, section: str, entries: list[
         for name in others
         if section != "links" or _takes_uid(workspace, section, name)
     }
-    _assign(workspace, new, taken, lambda name: _saved_name(saved(), (section,), str(name)) is not None)
+    _assign(workspace, new, taken, lambda name: saved_name(saved(), (section,), str(name)) is not None)
 
 
 def _keep_tags(workspace: Workspace, saved: Saved, section: str, owner: Entry, tags: list[Entry]) -> None:
@@ -93,9 +93,9 @@ def _keep_tags(workspace: Workspace, saved: Saved, section: str, owner: Entry, t
     taken.update(_inherited_identities(workspace, template))
 
     def is_saved(name: Key) -> bool:
-        key = _saved_name(saved(), (section,), str(stated_uids(owner)[0] or owner.first_key))
+        key = saved_name(saved(), (section,), str(stated_uids(owner)[0] or owner.first_key))
         path = (section, owner.first_key if key is None else key, "tags")
-        return _saved_name(saved(), path, str(name)) is not None
+        return saved_name(saved(), path, str(name)) is not None
 
     _assign(workspace, new, taken, is_saved)
 
@@ -126,8 +126,8 @@ def _assign(workspace: Workspace, new: list[Entry], taken: set[str], is_saved: C
         taken.update(_members(entry, _identity(entry)))
 
 
-def _saved_name(saved: Workspace, collection: Path, identity: str) -> Key | None:
-    """Return the name of the entry that has an identity as its `uid` or name, or None."""
+def saved_name(saved: Workspace, collection: Path, identity: str) -> Key | None:
+    """Return the name of the entry that has an identity, or None."""
     node, text_at = saved.node_at(collection), text_in(saved.root)
     names = node.items if isinstance(node, Mapping) else {}
     if identity in names and not text_at((*collection, identity, UID)):

@@ -93,7 +93,10 @@ def check_edits(site, nodes, chance):
             for key in path[:-1]:
                 parent = parent[key]
             parent[path[-1]] = text
-            assert to_python(Workspace(site.main, files, kinds()).root) == expected, path
+            result = to_python(Workspace(site.main, files, kinds()).root)
+            if path[0] == "publish" and path[2] in {"topic", "table", "match", "where"}:
+                result["publish"][path[1]].pop("uid", None)
+            assert result == expected, path
             assert len(site.changed_lines(files)) <= 1, path
             assert site.changed_lines(files) <= site.lines_of(place, node), path
         elif isinstance(node, Mapping):

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import re
 from unittest.mock import patch
 
 import pytest
@@ -257,12 +258,13 @@ def test_references_follow_renames():
     assert [line.strip() for line in text.splitlines() if line not in SITE.splitlines()] == [
         "bus: {driver: modbus}",
         "scan: {quick: 1s}",
-        "hub: {kind: mqtt}",
+        "hub: {kind: mqtt, uid: cloud}",
         "motor:",
         "speed: {at: 1, scan: quick}",
         "kiln:",
         "link: bus  # the link",
-        "temp: {at: 1, description: oven/heat}",
+        "uid: oven",
+        "temp: {at: 1, description: oven/heat, uid: heat}",
         """heat2: {expr: "max(temp, kiln/temp) - heat-x if 'heat' else 0"}""",
         "pump-1: {link: 'bus', use: motor}",
         '- {uplink: hub, match: ["kiln/*", "!kiln/temp"], where: {link: bus}, rename: {device: {kiln: oven}}, topic: oven/heat}',
@@ -355,7 +357,7 @@ def test_many_operations_parse_the_file_once(monkeypatch):
     )
     text = "devices:\n  d:\n    tags:\n" + "".join(f"      t{n}: {{at: {n}}}\n" for n in range(1000))
     operations = [op("rename", f"devices.d.tags.t{n}", f"u{n}") for n in range(1000)]
-    assert edit(text, *operations) == text.replace("      t", "      u")
+    assert edit(text, *operations) == re.sub(r"t(\d+): (.*)}", r"u\1: \2, uid: t\1}", text)
     assert len(parsed) == 1
 
 

@@ -14,6 +14,8 @@ from gateway.config.editing.operations import Operation
 from gateway.config.editing.short_forms import override_for, updated
 from gateway.config.editing.style import format_inline
 from gateway.config.editing.workspace import Workspace
+from gateway.config.identities import device_takes_uid
+from gateway.config.model import UID
 from gateway.config.repeat import NUMBER
 from gateway.config.scalars import clip, did_you_mean
 from gateway.config.tree import Mapping, Scalar, merge_nodes, to_python
@@ -77,6 +79,10 @@ class TagTables:
             base, own = (self._entries.values.hide(path, value) for value in (base, own))
         return override_for(base, own, wanted)
 
+    def takes_uid(self, device: str) -> bool:
+        """Return whether `uid` is the identity of a device's tags."""
+        return device_takes_uid(self.workspace.text_at, self.workspace.kinds, device, "tag")
+
     def is_key(self, key: str) -> bool:
         """Return whether a tag of one of the site's drivers can have a key."""
         shape = self._entries.values.shape_at(("devices", "", "tags", "", key))
@@ -96,7 +102,7 @@ class TagTables:
 class TagImport:
     """Compares a table with the tags of the devices that it names.
 
-    An empty cell removes its key. A key without a column stays as it is.
+    An empty cell removes its key, except `uid`. A key without a column stays as it is.
     """
 
     def __init__(
@@ -157,6 +163,8 @@ class TagImport:
             return named
         if len(names) == 1:
             self.notes.append(f"The tags of {clip(names.pop())} in the file are imported into {device}.")
+            if self._tables.takes_uid(device):  # a copy has its own identity
+                self._columns.pop(UID, None)
             return [(device, row) for row in rows]
         selected = [(name, row) for name, row in named if name == device]
         self.notes.append(f"Rows of other devices are ignored: {len(named) - len(selected)}.")
@@ -196,6 +204,8 @@ class TagImport:
     def _compare(self, device: str, name: str, row: Row) -> None:
         current, path = self._tags[device].get(name), ("devices", device, "tags", name)
         values, emptied = self._differences(row, current or {})
+        if UID in emptied and self._tables.takes_uid(device):
+            emptied.remove(UID)
         if current is None:
             self.added.append(f"{device}/{name}")
             self.operations.append(Operation("add", path, values))
