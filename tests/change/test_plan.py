@@ -99,6 +99,11 @@ def run(tmp_path, monkeypatch):
         ("heat: {", "t: {uid: heat, ", [("note", "tag oven/heat -> oven/t")]),
         ("heat:", "t:", [("warning", "tag oven/heat -> oven/t: add `uid: heat`")]),
         ("heat: {", "heat: {uid: other, ", [("warning", "tag oven/heat: add `uid: heat`")]),
+        (
+            "oven: {link: bus, unit: 1, tags: {heat: {",
+            "kiln: {link: bus, unit: 1, tags: {t: {uid: heat, ",
+            [("warning", "device oven -> kiln: add `uid: oven`")],
+        ),
         ("cloud:", "hub:", [("note", "uplink cloud -> hub")]),
         ('heat: {at: "hr:0"', 't: {at: "hr:9"', [("note", "oven/t"), ("note", "oven/heat")]),
         ("hr:0", "hr:9", []),

@@ -121,13 +121,16 @@ def _device_renames(succession: Succession) -> Iterator[_Rename]:
 def _tag_renames(succession: Succession) -> Iterator[_Rename]:
     """Yield the tags that are renamed within their device."""
     for old_device, new_device in succession.devices.items():
-        old_tags, new_tags = succession.old.devices[old_device].tags, succession.new.devices[new_device].tags
-        for tag in () if old_tags == new_tags else old_tags:
+        before, after = succession.old.devices[old_device], succession.new.devices[new_device]
+        is_same_device = (before.uid or old_device) == (after.uid or new_device)
+        for tag in () if before.tags == after.tags else before.tags:
             old = f"{old_device}/{tag}"
             device, _, now = succession.tags.get(old, "").partition("/")
             if device == new_device:
-                identities = old_tags[tag].uid or tag, new_tags[now].uid or now
-                yield from _rename("tag", (old, f"{device}/{now}"), identities, is_renamed=tag != now)
+                identities = before.tags[tag].uid or tag, after.tags[now].uid or now
+                renames = _rename("tag", (old, f"{device}/{now}"), identities, is_renamed=tag != now)
+                # a tag keeps its state only if its device does
+                yield from (rename for rename in renames if rename.lost_uid or is_same_device)
 
 
 def _rename(
