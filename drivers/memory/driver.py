@@ -137,7 +137,8 @@ class MemoryDriver:
                 return command.result(Outcome.REJECTED, reason, cause=RefusalCause.STORAGE, is_passing=True)
             try:
                 if self._stored.get(name) != value or tag in self._errors[device]:
-                    await asyncio.to_thread(self._store.write, name, value)
+                    identity, unit = self._stored_as(device, tag)
+                    await asyncio.to_thread(self._store.write, identity, value, unit)
             except StorageError as error:
                 await self._load(device, [tag])  # the file may have been replaced before the error
                 self._errors[device][tag] = f"{tag}: {error}"
@@ -155,7 +156,7 @@ class MemoryDriver:
         for tag in tags:
             name = f"{device}/{tag}"
             try:
-                stored = await asyncio.to_thread(self._store.read, name)
+                stored = await asyncio.to_thread(self._store.read, *self._stored_as(device, tag))
                 is_new = stored is None
                 readings[tag] = _UNWRITTEN if is_new else (self._typed(device, tag, stored), q.GOOD)
             except (StorageError, ValueError) as error:
@@ -183,6 +184,12 @@ class MemoryDriver:
                 cause=cause,
             )
         )
+
+    def _stored_as(self, device: str, tag: str) -> tuple[str, str]:
+        """Return a tag's identity and the unit of its stored value, which is unknown before an `expr`."""
+        spec = self._plan.devices[device]
+        model = spec.tags[tag].model
+        return spec.uids.identity(device, tag), "" if model.is_calculated else spec.tags[tag].point.unit
 
     def _typed(self, device: str, tag: str, value: Value) -> Value:
         """Return `value` in the tag's type. Raises `ValueError` if it has no exact equivalent."""

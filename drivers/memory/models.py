@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, Literal
+from typing import ClassVar, Final, Literal
 
 from pydantic import Field
 
@@ -23,6 +23,8 @@ class MemoryLink(Link):
 
 class MemoryTag(Tag):
     """A value that the gateway stores. It is bad until it is first written."""
+
+    is_stored_by_identity: ClassVar[bool] = True
 
     type: Literal["float", "int", "bool", "string"] = Field(description="Type of the value.")
 

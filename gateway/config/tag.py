@@ -171,6 +171,8 @@ class Tag(Model):
     """The keys that tags of all drivers share. A driver's model adds its own."""
 
     is_message_field: ClassVar[bool] = False  # each message is an event, even if it only repeats a state
+    is_stored_by_identity: ClassVar[bool] = False
+    """Whether the driver stores state under the tag's identity, and must restart if a `uid` changes."""
     sends_backlog_first: ClassVar[bool] = False  # on a new connection, events before the state are past ones
     form_hints: ClassVar[FormHints] = FormHints(
         common=("unit", "description", "scan", "write"),

@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import TypeAlias
 
 from gateway.api.ports import Ports
 from gateway.core.change_plan import Change, Consequence
+from gateway.pipeline.commands.override_changes import override_consequences
+from gateway.pipeline.delivery.change_review import backlog_consequences
+from gateway.pipeline.plan.calculation_changes import calculation_consequences
+from gateway.pipeline.plan.limit_changes import limit_consequences, stored_value_consequences
+from gateway.pipeline.plan.retained_changes import retained_consequences
 from gateway.runtime.core import Core
 
 Owner: TypeAlias = Callable[[Change], Iterable[Consequence]]
@@ -15,4 +21,9 @@ Owner: TypeAlias = Callable[[Change], Iterable[Consequence]]
 
 def owners(core: Core, ports: Ports) -> Iterator[tuple[str, Owner]]:
     """Yield each owner, with the name under which its failure is reported."""
-    yield from ()
+    yield "backlogs", partial(backlog_consequences, core.deliveries)
+    yield "retained topics", retained_consequences
+    yield "overrides", partial(override_consequences, core.overrides)
+    yield "totals", calculation_consequences
+    yield "limits", limit_consequences
+    yield "stored values", stored_value_consequences

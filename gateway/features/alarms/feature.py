@@ -18,7 +18,7 @@ FEATURE: Final = Feature(
     compile_always=True,  # tags and drivers can have alarms without an `alarms` section
     routes=dict.fromkeys(("/v1/alarms", "/api/v1/alarms", "/api/v1/notifications"), "api:routes"),
     pages=("pages:PAGES",),
-    removal_warnings="removal:warnings",
+    change_plan="removal:consequences",
     collections=(
         Collection(
             kind="recipient",

@@ -61,6 +61,12 @@ class LayoutAlarms:
         self._late: Final[dict[Alarm, _LateOnset]] = {}
         self.has_evaluated = False  # true once a value has been evaluated
 
+    def is_registered(self) -> bool:
+        """Return whether the register still has all these alarms, and not others of the same names."""
+        return all(
+            self._register.find(alarm.spec.name) is alarm for alarms in self._alarms for alarm in alarms
+        )
+
     def process(self, batch: Batch, clock: Callable[[], ClockReading]) -> bool:
         """Process a batch of this layout. Return whether any alarm was evaluated."""
         if batch.columns is not None:

@@ -102,11 +102,11 @@ class OperatorActions:
         If the alarm changed in the meantime, the action is validated again and applied to its current state.
         """
         now = self._now()
+        if self._register.find(state.name) is not alarm:
+            return f"alarm {state.name} no longer exists"
         if alarm.state is before:
             self._register.accept(state, now)
             return ""
-        if self._register.find(state.name) is not alarm:
-            return f"alarm {state.name} no longer exists"
         seen = msgspec.structs.replace(request, sequence=before.sequence)
         reason = self.rejection_reason(seen, alarm)
         if not reason:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
 from gateway.config.alarms import AlarmCondition, DeviceAlarm, TagAlarm, absolute_deadband
 from gateway.config.device_tags import filter_tags
+from gateway.config.field_points import FieldPoints
+from gateway.config.model import uid_of
+from gateway.config.outlines import outline_of
 from gateway.config.site import DeviceSpec, Site, TagSpec
 from gateway.config.tag import has_alarm
 from gateway.config.values import duration_text
-from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, AlarmValue
+from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, AlarmValue, link_source, uplink_source
 from gateway.core.formatting import exact
 from gateway.core.point import Layout, Point, ValueType
 from gateway.features.alarms.alarm import AlarmSpec, Limit, NoData, Rate, State
@@ -48,6 +51,8 @@ class AlarmPlan(msgspec.Struct, frozen=True, kw_only=True):
     silences: tuple[PlannedNoData, ...]
     fault_devices: frozenset[str]  # sources that report their own faults
     events: Layout | None  # journal layout for published alarm changes; None if none are published
+    points: FieldPoints
+    components: Mapping[str, str]  # identities of the links and uplinks that have a `uid`, by alarm source
 
     @property
     def flood_spec(self) -> AlarmSpec:
@@ -101,7 +106,18 @@ def compile_alarms(
         silences=tuple(silences),
         fault_devices=frozenset(reporting),
         events=events,
+        points=FieldPoints(site),
+        components=dict(_component_identities(site)),
     )
+
+
+def _component_identities(site: Site) -> Iterator[tuple[str, str]]:
+    for name, uplink in site.uplinks.items():
+        if uid := uid_of(uplink.model):
+            yield uplink_source(name), uplink_source(uid)
+    for link in outline_of(site, ()).links:
+        if link.uid:
+            yield link_source(link.name), link_source(link.uid)
 
 
 def _stale_after_ns(site: Site, layout: Layout) -> int | None:

@@ -110,6 +110,12 @@ class AlarmRegister:
             )
             self._set(alarm, state, now)
 
+    def announce(self, alarm: Alarm, now: ClockReading) -> None:
+        """Report a state that an alarm has received from another name or an earlier configuration."""
+        state = self.propose_state(alarm, now)
+        alarm.state = Alarm(alarm.spec).state
+        self._set(alarm, state, now)
+
     # Process values
 
     def evaluate(self, alarm: Alarm, reading: Reading, now: ClockReading, *, holds: bool) -> None:

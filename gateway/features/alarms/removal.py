@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from gateway.api.ports import Ports
 from gateway.core.alarms import Alarms, AlarmState
-from gateway.core.removal import Removal, name_list
+from gateway.core.change_plan import Change, Consequence, Impact
+from gateway.core.owner_names import OwnerNames
+from gateway.disk.ownerless import KEEP_DAYS
 
 
 def listed_as(state: AlarmState) -> str:
@@ -19,20 +21,31 @@ def listed_as(state: AlarmState) -> str:
     return ", ".join(reason for reason, applies in reasons.items() if applies)
 
 
-async def warnings(ports: Ports, removal: Removal) -> list[str]:
-    """Name the listed alarms of the removed tags and devices. See `Feature.removal_warnings`."""
-    alarms = ports.service(Alarms)
-    affected = [
-        f"{state.name} ({listed_as(state)})"
-        for state in (() if alarms is None else alarms.current())
-        if state.source in removal.tags or state.source in removal.devices
-    ]
-    if not affected:
-        return []
-    return [
-        (
-            f"These alarms will leave the alarm list, even if unacknowledged: {name_list(affected)}. "
-            "Under a new name, an alarm is neither shelved nor out of service, and is raised again only if "
-            "its condition holds."
-        )
-    ]
+async def consequences(ports: Ports, change: Change) -> list[Consequence]:
+    """Name the listed alarms that lose their owner or their address. See `Feature.change_plan`."""
+    alarms, succession = ports.service(Alarms), change.succession
+    owners, removed, moved = OwnerNames(succession), list[str](), list[str]()
+    for state in () if alarms is None or change.is_start else alarms.current():
+        if state.device not in succession.old.devices:
+            continue
+        name, item = owners.after(state.source), f"{state.name} ({listed_as(state)})"
+        if name is None:
+            removed.append(item)
+        elif (state.is_acknowledged or state.is_silenced_by_operator) and owners.has_moved(
+            state.source, name
+        ):
+            moved.append(item)
+    removal = Consequence(
+        subject="alarms",
+        impact=Impact.WARNING,
+        summary="These alarms will leave the alarm list, even if unacknowledged.",
+        items=tuple(removed),
+        remedy=f"Their state is kept for {KEEP_DAYS} days. After a rename, add `uid: OLD-NAME`.",
+    )
+    move = Consequence(
+        subject="alarms",
+        impact=Impact.WARNING,
+        summary="These alarms get another address, which ends their acknowledgement and any silencing.",
+        items=tuple(moved),
+    )
+    return [consequence for consequence in (removal, move) if consequence.items]

@@ -97,6 +97,14 @@ class ReportedFaults:
         for _part, by_code in self._parts():
             yield from (alarm.spec for alarm in by_code.values())
 
+    def discard_removed(self) -> None:
+        """Discard the faults whose alarms have been removed from the register."""
+        for _part, by_code in self._parts():
+            for code, alarm in list(by_code.items()):
+                if self._register.find(alarm.spec.name) is not alarm:
+                    del by_code[code]
+                    self._count -= 1
+
     def to_saved(self) -> tuple[SavedFault, ...]:
         """Return the data that `restore` needs in addition to the alarm states."""
         return tuple(

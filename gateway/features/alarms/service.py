@@ -22,9 +22,11 @@ from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.metrics import Family
 from gateway.core.point import Layout
+from gateway.core.probation import Probation
 from gateway.core.service import ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.ownerless import Ownerless
 from gateway.features.alarms.actions import Request
 from gateway.features.alarms.alarm import ClockReading
 from gateway.features.alarms.events import AlarmEvents
@@ -32,6 +34,7 @@ from gateway.features.alarms.history import AlarmChange, AlarmHistory
 from gateway.features.alarms.layout_alarms import LayoutAlarms
 from gateway.features.alarms.no_data import LayoutState, NoDataWatch
 from gateway.features.alarms.operator_actions import OperatorActions
+from gateway.features.alarms.ownership import AlarmOwners, with_current_owners
 from gateway.features.alarms.payloads import AlarmList, AlarmRequest, AlarmsDone
 from gateway.features.alarms.plan import AlarmPlan, PlannedLayout
 from gateway.features.alarms.register import AlarmRegister
@@ -72,6 +75,8 @@ class AlarmService(FlowService[AlarmPlan]):
         state: Path,
         run_in_thread: RunInThread,
         launch: Launch,
+        probation: Probation | None = None,
+        ownerless: Ownerless | None = None,
     ) -> None:
         """Load the saved alarm list from the state directory, `state`."""
         self._hub: Final = hub
@@ -82,7 +87,12 @@ class AlarmService(FlowService[AlarmPlan]):
         self._history: Final = AlarmHistory(filesystem, state)
         self._storage_error = ""
         self._marks: Final = RunMarks(filesystem, state)
-        self._saved_state: SavedAlarms | None = self._marks.complete(self._read())
+        stored = self._read()
+        self._saved_state: SavedAlarms | None = self._marks.complete(stored)
+        self._unsaved_sources: Final = [
+            state.source for state in self._saved_state.alarms[len(stored.alarms) :]
+        ]
+        self._owners: Final = AlarmOwners(probation or Probation(), ownerless, self._save_later)
         # above any sequence number already published
         last, now_ms = self._saved_state.sequence, clock.wall_ns() // 1_000_000
         first = now_ms if now_ms > last else last + _UNSAVED_CHANGES
@@ -132,8 +142,7 @@ class AlarmService(FlowService[AlarmPlan]):
         """Replace the configured alarms with those of the plan. Implements `FlowService.connect`."""
         now = self._now()
         saved, self._saved_state = self._saved_state, None
-        if saved is not None:
-            self._reported.restore(saved.faults, saved.alarms)
+        arriving, changed = self._reassign(saved, section, now)
         if section.events is not None and self._events.layout is None and not self._storage_error:
             self._is_saved = False  # the next run needs the sequence number if its clock is behind
         self._events.layout = section.events
@@ -142,18 +151,24 @@ class AlarmService(FlowService[AlarmPlan]):
         self._register.set(
             [*section.specs(), *self._reported.specs(section.fault_devices)],
             now,
-            known=() if saved is None else saved.alarms,
+            known=arriving.values(),
         )
+        for name in filter(arriving.__contains__, changed):
+            self._register.announce(self._register.get(name), now)
         self._register.watch_flood(self._register.find(section.flood_spec.name), section.flood)
         if saved is not None:
             self._register.flood.restore(saved.flood, now.wall_ns - now.monotonic_ns, now.monotonic_ns)
             self._record_removed(saved.alarms, now)
             names = (spec.name for spec in section.specs())
-            self._restatement.names = tuple(names) if self._marks.was_interrupted else saved.to_restate
+            self._restatement.names = (
+                tuple(names)
+                if self._marks.was_interrupted
+                else tuple(dict.fromkeys((*saved.to_restate, *changed)))
+            )
         previous, self._layouts = self._layouts, {}
         for planned in section.layouts:
             before = previous.get(planned.layout)
-            is_same = before is not None and before[0] == planned
+            is_same = before is not None and before[0] == planned and before[1].is_registered()
             self._layouts[planned.layout] = (
                 before if is_same and before is not None else (planned, self._create_layout_alarms(planned))
             )
@@ -167,6 +182,27 @@ class AlarmService(FlowService[AlarmPlan]):
                 watch if is_same and watch is not None else NoDataWatch(alarm, no_data.sources, now)
             )
         return ()  # it watches whole batches, which is cheaper than a subscription per layout
+
+    def _reassign(
+        self, saved: SavedAlarms | None, plan: AlarmPlan, now: ClockReading
+    ) -> tuple[dict[str, AlarmState], list[str]]:
+        """Remove the alarms whose state moves. Return the states to restore, and the names that change."""
+        if saved is None:
+            before = self._owners.annotate(self._to_save(), is_complete=True)
+        else:
+            before = with_current_owners(saved, self._unsaved_sources, plan)
+        states, faults, changed = self._owners.reassign(before, plan, now.wall_ns)
+        self._is_saved &= not (before.alarms or before.kept)  # the owners may have changed
+        if saved is None:
+            states = {name: states[name] for name in changed if name in states}
+            for alarm in filter(None, map(self._register.find, changed)):
+                self._register.remove(alarm, now)
+            self._reported.discard_removed()
+        self._reported.restore(faults, states.values())
+        return states, changed
+
+    def _save_later(self) -> None:
+        self._is_saved = False
 
     def _record_removed(self, saved: Iterable[AlarmState], now: ClockReading) -> None:
         """Record the listed alarms that were removed from the configuration while the gateway was stopped."""
@@ -332,7 +368,8 @@ class AlarmService(FlowService[AlarmPlan]):
         alarms = tuple(self._register.persistent_states(proposed))
         flood = self._register.flood.to_saved(self._clock.wall_ns() - self._clock.monotonic_ns())
         to_restate = self._restatement.names if self._is_stopped else ()
-        return SavedAlarms(self._register.last, alarms, self._reported.to_saved(), flood, to_restate)
+        saved = SavedAlarms(self._register.last, alarms, self._reported.to_saved(), flood, to_restate)
+        return self._owners.annotate(saved)
 
     async def _mark_run(self) -> None:
         async with self._requests.write_lock:
@@ -521,4 +558,6 @@ def create(ports: Ports) -> AlarmService:
         state=ports.state,
         run_in_thread=ports.run_in_thread,
         launch=ports.supervisor.launch,
+        probation=ports.host(Probation),
+        ownerless=ports.host(Ownerless),
     )

@@ -8,14 +8,32 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.field_points import FieldPoint
 from gateway.core.alarms import AlarmState
 from gateway.core.errors import StorageError
+from gateway.core.identity import Entry
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.features.alarms.reported import SavedFault
 
 FILE: Final = "alarms"
+
+
+class Owner(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What the source of an alarm is, apart from its name."""
+
+    identity: str
+    place: FieldPoint | None = None
+
+
+class KeptAlarm(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The state of an alarm that is not in the configuration."""
+
+    state: AlarmState
+    owner: Owner
+    since_ns: int  # wall-clock time at which it left the list
+    part: str | None = None  # set for a fault that a device has reported
 
 
 class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -26,6 +44,9 @@ class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
     faults: tuple[SavedFault, ...] = ()
     flood: tuple[tuple[int, int], ...] = ()  # during a flood: (wall-clock time, number of new alarms)
     to_restate: tuple[str, ...] = ()  # as `Restatement.names`; only in the final save of a run
+    owners: dict[str, Owner] = {}  # by source; the default is the source's name, without a place
+    links: tuple[Entry, ...] = ()  # all links, if an owner has a place
+    kept: tuple[KeptAlarm, ...] = ()
 
 
 class AlarmAuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

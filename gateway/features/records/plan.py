@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from gateway.config.field_points import FieldPoints
 from gateway.config.site import Site
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
@@ -40,6 +41,7 @@ class RecordPlan(msgspec.Struct, frozen=True, kw_only=True):
     spec: RecordSpec
     layout: Layout
     trigger: Source
+    trigger_key: tuple[str, str, str]  # the identity, station and address of the trigger
     acknowledge: Source | None
     fields: tuple[Source, ...]  # in the order of `layout`
 
@@ -50,16 +52,23 @@ def plan_records(compiled: Compiled) -> tuple[RecordPlan, ...] | None:
     if section is None:
         return None
     sources, layouts = _Sources(compiled), {layout.device: layout for layout in compiled.supplied}
+    points = FieldPoints(compiled.site)
     return tuple(
         RecordPlan(
             spec=spec,
             layout=layouts[spec.name],
             trigger=sources.find(spec.trigger),
+            trigger_key=_trigger_key(points, spec.trigger),
             acknowledge=sources.find(spec.acknowledge) if spec.acknowledge else None,
             fields=tuple([sources.find(field.source, is_read=field.is_read) for field in spec.fields]),
         )
         for spec in section.records
     )
+
+
+def _trigger_key(points: FieldPoints, name: str) -> tuple[str, str, str]:
+    identity, place = points.identity(name), points.of(name)
+    return (identity, "", "") if place is None else (identity, place.station, place.address)
 
 
 class _Sources:

@@ -121,7 +121,7 @@ def _task(name: str) -> str:
 
 
 def _trigger(plan: RecordPlan) -> tuple[object, ...]:
-    return plan.spec.trigger, plan.spec.is_on_rise, plan.trigger.column.point.type
+    return plan.trigger_key, plan.spec.is_on_rise, plan.trigger.column.point.type
 
 
 def create(ports: Ports) -> Records:

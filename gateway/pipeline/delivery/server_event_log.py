@@ -57,7 +57,7 @@ class ServerEventLog:
         discontinuous.
         """
         if self._saved is not None:
-            return ResettableCounters(blocks, self._hub.resettable_counters.counts)
+            return ResettableCounters(blocks, self._hub.resettable_counters.to_save())
         self._saved = {}
         try:
             body = self._file.read()
@@ -87,14 +87,17 @@ class ServerEventLog:
         async with self._lock:
             counters, at_ns = self._hub.resettable_counters, self._clock.wall_ns()
             frozen = {point: self._frozen_now(point, at_ns) for point in points}
-            counts = counters.with_frozen(frozen, clear=clear)
+            counts = counters.to_save(counters.with_frozen(frozen, clear=clear))
+            identities = {counters.identities[point] for point in points}
             await self._run_in_thread(partial(self._write, counts))
             self._saved = counts
             counters = (
                 self._hub.resettable_counters
             )  # a reload may have replaced the object; the counts carry over
-            configured = [point for point in points if point in counters.counts]
-            for batch in counters.set(configured, counts, self._clock.wall_ns(), self._clock.monotonic_ns()):
+            configured = {name: counts[key] for name, key in counters.identities.items() if key in identities}
+            for batch in counters.set(
+                configured, configured, self._clock.wall_ns(), self._clock.monotonic_ns()
+            ):
                 self._hub.put(batch)
         return frozen
 
@@ -102,7 +105,7 @@ class ServerEventLog:
 
     def maintain(self) -> None:
         """Save the counters: immediately after a reset, otherwise periodically. Called every second."""
-        now_ns, counts = self._clock.monotonic_ns(), self._hub.resettable_counters.counts
+        now_ns, counts = self._clock.monotonic_ns(), self._hub.resettable_counters.to_save()
         is_due = now_ns >= self._next_ns
         if is_due:
             self._next_ns = now_ns + SAVE_EVERY_NS
@@ -112,7 +115,7 @@ class ServerEventLog:
     async def save(self) -> None:
         """Save the current counter values, and log an error if that fails."""
         async with self._lock:
-            counts = dict(self._hub.resettable_counters.counts)
+            counts = self._hub.resettable_counters.to_save()
             if counts == self._saved:
                 return
             try:

@@ -41,6 +41,7 @@ class CounterBlock(msgspec.Struct, frozen=True, eq=False):
     source: Layout
     columns: tuple[int, ...]
     jumps: tuple[int, ...]  # native flags with which the device signals a counter restart
+    identities: Mapping[str, str] = {}  # by point name; the default is the name
 
 
 class ResettableCounters:
@@ -59,7 +60,7 @@ class ResettableCounters:
     ) -> None:
         """Initialise the counters.
 
-        `counts` is the state from before a restart or reload, by device/tag. Other counters start with
+        `counts` is the state from before a restart or reload, by identity. Other counters start with
         `unknown`.
         """
         self.blocks: Final = tuple(blocks)
@@ -67,9 +68,24 @@ class ResettableCounters:
         for block in self.blocks:
             self._by_source.setdefault(block.source, []).append(block)
         self._indexes: Final = {block: _indexes_by_column(block) for block in self.blocks}
-        names = [point.name for block in self.blocks for point in block.layout.points]
-        saved = counts or {}
-        self.counts: Final = {name: saved.get(name, unknown) for name in names}
+        self.identities: Final = {
+            point.name: block.identities.get(point.name, point.name)
+            for block in self.blocks
+            for point in block.layout.points
+        }
+        self.ownerless: Final = dict(counts or {})  # by identity
+        self.counts: Final = {name: self.ownerless.pop(key, unknown) for name, key in self.identities.items()}
+
+    def to_save(self, counts: Mapping[str, Count] | None = None) -> dict[str, Count]:
+        """Return the given or else the current counts by identity, with those that have no owner."""
+        return self.ownerless | {
+            self.identities[name]: count for name, count in (counts or self.counts).items()
+        }
+
+    def discard(self, identities: Iterable[str]) -> None:
+        """Delete counts that have no owner."""
+        for identity in identities:
+            self.ownerless.pop(identity, None)
 
     def initial_values(self, image: Image, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield initial values for new resettable counters whose device counters have already been read."""

@@ -29,6 +29,8 @@ def unchanged_devices(before: Iterable[DeviceSpec], now: Iterable[DeviceSpec]) -
 def _is_same_device(before: DeviceSpec, now: DeviceSpec) -> bool:
     if before == now:
         return True
+    if before.uids != now.uids and any(tag.model.is_stored_by_identity for tag in now.tags.values()):
+        return False
     if list(before.tags) != list(now.tags) or _bare_device(before) != _bare_device(now):
         return False
     pairs = zip(before.tags.values(), now.tags.values(), strict=True)
@@ -70,8 +72,11 @@ def with_current_labels(layout: Layout, site: Site) -> Layout:
         return layout
     specs = device.tags.template_tags.specs if isinstance(device.tags, DeviceTags) else device.tags
     is_current = isinstance(layout.points, DevicePoints) and layout.points.shared.origin is specs
-    if type(layout.points) is TemplatePoints:  # window tags: always built from the current configuration
-        return layout
+    if type(layout.points) is TemplatePoints and layout.declared_points:
+        first = layout.declared_points[
+            0
+        ]  # window tags have the configuration's points, unlike stored layouts
+        is_current = first.tag in specs and specs[first.tag].point is first
     if device.attributes == layout.attributes and (
         is_current
         or all(_has_current_labels(point, specs.get(point.tag)) for point in layout.declared_points)

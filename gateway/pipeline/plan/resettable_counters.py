@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from gateway.config.calculated import ResettableCounterTag
+from gateway.config.field_points import FieldPoints
 from gateway.config.site import Site, TagSpec
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout
@@ -28,6 +29,7 @@ def resettable_counter_blocks(
             ):
                 layout, column = location
                 groups.setdefault((device.name, layout), []).append((spec, column))
+    field_points = FieldPoints(site)
     for (name, source), members in groups.items():
         points = tuple([spec.point for spec, _column in members])
         new_layout = Layout(
@@ -38,6 +40,7 @@ def resettable_counter_blocks(
             source=source,
             columns=tuple([column for _spec, column in members]),
             jumps=tuple([_jump_flags(site, spec) for spec, _column in members]),
+            identities={point.name: _identity(field_points, point.name) for point in points},
         )
 
 
@@ -45,3 +48,10 @@ def _jump_flags(site: Site, spec: TagSpec) -> int:
     assert isinstance(spec.model, ResettableCounterTag)
     device, _, tag = spec.model.source.partition("/")
     return site.devices[device].tags[tag].model.jump_flags
+
+
+def _identity(points: FieldPoints, name: str) -> str:
+    """Return `COUNTER since SERVER cleared it` with the identities of both."""
+    counter, since, rest = points.identity(name).rpartition(" since ")
+    server, space, ending = rest.partition(" ")
+    return f"{counter}{since}{points.links[server].identity}{space}{ending}"

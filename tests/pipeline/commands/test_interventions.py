@@ -13,9 +13,11 @@ from hypothesis import strategies as st
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Kind
 from gateway.core.errors import StorageError
+from gateway.core.point import Point, ValueType
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.commands.interventions import FILE, Intervention, InterventionFile, Interventions
 from gateway.pipeline.commands.interventions import Kind as Done
+from gateway.pipeline.commands.override_targets import OverrideTargets
 from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, mark_substituted
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.pipeline.flow.hub_rig import Rig, S, layout, stream
@@ -182,18 +184,27 @@ def test_damaged_file_raises_instead_of_reading_as_empty(tmp_path: Path, data: b
         InterventionFile(RealFileSystem(), tmp_path).read()
 
 
+def targets_of(overrides: Interventions) -> OverrideTargets:
+    targets = OverrideTargets(None, {"d/a": Point(device="d", tag="a", type=ValueType.INT)}.get)
+    targets.activate(overrides.all())
+    return targets
+
+
 def test_tag_has_at_most_one_value_override_and_one_control_override() -> None:
     overrides = Interventions()
     overrides = overrides.with_added(make_intervention("d/a", Done.SUBSTITUTED, value=4)).with_added(
         make_intervention("d/a", why="open")
     )
-    assert overrides.rejection_reason("d/a") == "d/a is inhibited by anna since 2026-01-01T00:00:00Z: open"
-    assert overrides.overridden_values() == {"d/a": (4, SUBSTITUTED_QUALITY)}
+    assert (
+        targets_of(overrides).rejection_reason("d/a")
+        == "d/a is inhibited by anna since 2026-01-01T00:00:00Z: open"
+    )
+    assert targets_of(overrides).overridden_values() == {"d/a": (4, SUBSTITUTED_QUALITY)}
     overrides = overrides.with_added(
         make_intervention("d/a", Done.OUT_OF_SERVICE, until_ns=1_767_225_660 * S)
     )
     assert [override.kind for override in overrides.all()] == [Done.INHIBITED, Done.OUT_OF_SERVICE]
     overrides = overrides.without([make_intervention("d/a")])
     until = "out-of-service by anna since 2026-01-01T00:00:00Z until 2026-01-01T00:01:00Z"
-    assert overrides.rejection_reason("d/a") == f"d/a is {until}"
-    assert overrides.rejection_reason("d/b") == ""
+    assert targets_of(overrides).rejection_reason("d/a") == f"d/a is {until}"
+    assert targets_of(overrides).rejection_reason("d/b") == ""
