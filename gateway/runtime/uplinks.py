@@ -24,6 +24,7 @@ from gateway.core.errors import LinkError, StorageError
 from gateway.core.formatting import rfc3339
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout
+from gateway.core.probation import Probation
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import ServiceHealth
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
@@ -121,6 +122,7 @@ class Uplinks(FlowService[Compiled]):
             state=state,
             launch=supervisor.launch,
             run_in_thread=run_in_thread,
+            is_on_probation=lambda: self._probation.is_active,
         )
         self._policy: Final = SendingPolicy(
             clock=clock,
@@ -135,15 +137,18 @@ class Uplinks(FlowService[Compiled]):
                 alarms=partial(ports.service, ReportedAlarms, running_only=False),
             ),
         )
+        self._probation: Final = ports.host(Probation)
+        self._probation.on_end(self._on_confirmed)
 
     # Life cycle
 
     async def start(self, section: Compiled) -> None:
         """Start the uplinks that are not running yet, and connect all uplinks to the current rules."""
         self._site = section.site
-        await self._policy.budgets.set_site(section.site)
+        consumers = self._deliveries.consumers
+        await self._policy.budgets.set_site(section.site, consumers.key)
         self._refused.kinds.update({name: spec.model.kind for name, spec in section.site.uplinks.items()})
-        await self._refused.set_uplinks(section.site.uplinks)
+        await self._refused.set_uplinks(section.site.uplinks, consumers.assignment)
         layouts, topics = section.layouts, FeatureTopics(section.site)
         self._topic_errors = topics.errors
         for name, spec in section.site.uplinks.items():
@@ -163,6 +168,12 @@ class Uplinks(FlowService[Compiled]):
             self._refused.attach(name, running.uplink.wake)
             self._policy.update(name, running.uplink.report())
         self._policy.on_reload()
+
+    def _on_confirmed(self) -> None:
+        """Apply lower limits to the rejected messages, and let the uplinks clear old topics."""
+        for name, running in self._running.items():
+            self._refused.attach(name, running.uplink.wake)
+            running.uplink.wake()
 
     async def release(self, section: Compiled) -> int:
         """Stop the uplinks that the new configuration removes or changes, and return their number."""
@@ -252,6 +263,8 @@ class Uplinks(FlowService[Compiled]):
             accept_document=partial(self._accept_document, name),
             refused=self._refused.by_uplink[name],
             counts=self._deliveries.ledger.counts,
+            key=self._deliveries.consumers.key(name),
+            is_on_probation=lambda: self._probation.is_active,
         )
         try:
             uplink: object = parts.make_uplink(ports)
@@ -290,6 +303,7 @@ class Uplinks(FlowService[Compiled]):
             streams=[(delivery.stream, delivery.kept.rule) for delivery in deliveries.for_consumer(name)],
             site=self._site,
             layouts=layouts,
+            rename=deliveries.renaming(name),
             successors={
                 stream: rules[0]
                 for stream, rules in deliveries.draining_rules().items()

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from gateway.core.accounting import DropReason
-from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import Counters, Route
 
@@ -60,14 +59,12 @@ class UndeliverableRecords:
 
 
 def drop_unrouted(entry: Entry, routes: Sequence[Route]) -> None:
-    """Mark a record as dropped if its rule no longer selects all of its values.
+    """Mark a record as dropped if it has no route.
 
-    A selected value may still yield no message, such as a bad one in the format `raw`. That is no drop.
+    A value may still yield no message, such as a bad one in the format `raw`. That is no drop.
     """
-    for route in routes:
-        if not route.unselected or route.unselected.isdisjoint(columns_of(entry.batch)):
-            return
-    entry.drop_part(DropReason.NOT_CONFIGURED)
+    if not routes:
+        entry.drop_part(DropReason.NOT_CONFIGURED)
 
 
 def _log_context(entry: Entry) -> dict[str, str]:

@@ -10,8 +10,9 @@ from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.delivery.deliveries import corrected_rules
+from gateway.pipeline.delivery.assignment import Assignment, assign
 from gateway.pipeline.plan.compiled import Link, compile_site, fingerprint
+from gateway.pipeline.plan.consumers import delivery_facts
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.presentation import with_current_labels
 from gateway.pipeline.plan.rules import RuleCompiler
@@ -47,9 +48,10 @@ def site(folder: Path, *changes: tuple[str, str]) -> Site:
 
 def corrected_topics(folder: Path, *changes: tuple[str, str]) -> dict[str, str]:
     """Return the new topic of each corrected rule, by old topic."""
-    before = {stream_name(rule): rule for rule in site(folder).publish}
-    corrected = corrected_rules(before, site(folder, *changes))
-    return {before[name].model.topic: rule.model.topic for name, rule in corrected.items()}
+    assignment = Assignment()
+    for version in site(folder), site(folder, *changes):
+        assignment = assign(assignment, delivery_facts(version).consumers)
+    return {old.split()[1]: new.split()[1] for old, new in assignment.successors.items()}
 
 
 def test_a_rule_with_another_topic_is_the_same_rule(tmp_path: Path) -> None:

@@ -18,6 +18,7 @@ from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.report import PointReportState
+from gateway.pipeline.plan.rules import RuleCompiler
 from gateway.pipeline.translate.command import ParsedCommand
 
 ISSUER: Final = "explain"
@@ -38,10 +39,11 @@ class ExplainService:
         """Return an explanation like `ValueTracer.explain`, using the running configuration."""
         from gateway.features.explain.guide import ValueTracer
 
+        compiled = self._ports.host(Configuration).compiled()
         guide = ValueTracer(
-            self._ports.host(Configuration).compiled(),
+            compiled,
             clock=self._clock,
-            routes=self._ports.host(Deliveries).routes,
+            routes=RuleCompiler(compiled.site).routes,
             objection=self._rejection_reason,
             command_topics=self._commands.topics_of,
             live=self,
@@ -71,4 +73,4 @@ class ExplainService:
 
     def standing(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
         """Return a point's report state. See `LivePorts.standing`."""
-        return self._hub.report_state(stream, layout, column)
+        return self._hub.report_state(self._ports.host(Deliveries).stream_of(stream), layout, column)

@@ -22,7 +22,7 @@ class BudgetFile:
         self._file: Final = AtomicFile(filesystem, state / FILE)
 
     def read(self) -> dict[str, BudgetUse]:
-        """Return the usage by uplink name. Raises `StorageError` if the file is corrupt."""
+        """Return the usage by uplink key. Raises `StorageError` if the file is corrupt."""
         return self._file.read_json(dict[str, BudgetUse], default={})
 
     def write(self, uses: Mapping[str, BudgetUse]) -> None:

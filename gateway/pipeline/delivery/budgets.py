@@ -55,21 +55,27 @@ class Budgets:
         self._launch: Final = launch
         self._alarms: Final = alarms
         self._meters: dict[str, BudgetMeter] = {}
+        self._keys: dict[str, str] = {}
         self._counted: dict[str, int] = {}  # each uplink's byte counter at the last check
         self._saved: dict[str, BudgetUse] | None = None  # saved usage; None until the file is read
         self._nearly_used: set[str] = set()
         self._next_ns = 0  # next time to save and to report the alarms again
 
-    async def set_site(self, site: Site) -> None:
-        """Apply the site's budgets, keeping the usage so far."""
+    async def set_site(self, site: Site, key: Callable[[str], str] = str) -> None:
+        """Apply the site's budgets, keeping the usage so far, which is stored under `key(uplink)`."""
         budgets = {name: uplink.model.data_budget for name, uplink in site.uplinks.items()}
         if self._saved is None and any(budgets.values()):
             await self._run_in_thread(self._read)
         uses = self._uses()
         if self._saved is not None:
             self._saved = uses  # keep the usage of removed budgets too, as they may be restored
+        keys = {name: key(name) for name in budgets}
+        self._counted = {
+            name: size for name, size in self._counted.items() if keys.get(name) == self._keys[name]
+        }
+        self._keys = keys
         self._meters = {
-            name: BudgetMeter(budget, load_zone(site.time_zone), uses.get(name))
+            name: BudgetMeter(budget, load_zone(site.time_zone), uses.get(keys[name]))
             for name, budget in budgets.items()
             if budget is not None
         }
@@ -86,7 +92,10 @@ class Budgets:
             )
 
     def _uses(self) -> dict[str, BudgetUse]:
-        return {**(self._saved or {}), **{name: meter.use for name, meter in self._meters.items()}}
+        return {
+            **(self._saved or {}),
+            **{self._keys[name]: meter.use for name, meter in self._meters.items()},
+        }
 
     def has(self, name: str) -> bool:
         """Return whether an uplink has a data budget or sending hours."""

@@ -1,48 +1,139 @@
-"""Describes what a new configuration would do with the values that are waiting."""
+"""The part of the change plan that says what happens to the values that are waiting."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple
 
+from gateway.core.change_plan import Change, Consequence, Impact
 from gateway.core.formatting import format_count
-from gateway.pipeline.delivery.backlog_warnings import backlog_warnings
+from gateway.core.outline import Succession
+from gateway.pipeline.delivery.assignment import Assignment, assign
 from gateway.pipeline.delivery.deliveries import Deliveries
-from gateway.pipeline.delivery.renamed import Succession, renamed_uplinks, uplink_of
-from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult, Effect
+from gateway.pipeline.flow.renamed_layout import REMOVED_SUFFIX, has_same_identity
+from gateway.pipeline.plan.consumers import BufferLimits, Consumer, DeliveryFacts
+from gateway.pipeline.plan.subscriptions import Subscription
 
 
-def review_backlogs(
-    deliveries: Deliveries, result: ConfigDryRunResult, effect: Effect, batching: Container[str]
-) -> tuple[str, ...]:
-    """Return warnings about the backlogs that would not be delivered, or would go to another receiver."""
-    backlogs = deliveries.backlogs()
-    before = {subscription.name for subscription, is_configured, _ in backlogs if is_configured}
-    succession = deliveries.renamed.predict(before, result.streams, result.receivers)
-    return (
-        *backlog_warnings(backlogs, result.streams, effect, succession.successors, batching),
-        *_redirections(deliveries, result, succession),
-    )
+class _Outcome(NamedTuple):
+    text: str
+    remedy: str = ""
+    items: tuple[str, ...] = ()
+    impact: Impact = Impact.WARNING
 
 
-def _redirections(deliveries: Deliveries, result: ConfigDryRunResult, succession: Succession) -> list[str]:
-    """Describe the backlogs that would be sent to a different address than they are waiting for."""
-    receivers, takers = result.receivers, {stream.name: stream.taker for stream in result.streams}
-    moved = renamed_uplinks(succession.successors.items())
-    waiting = [(item.name, item.taker, records) for item, _, records in deliveries.backlogs()]
-    waiting += [(name, "", records) for name, records in deliveries.stranded.counts().items()]
-    counts: Counter[tuple[str, str]] = Counter()
-    for name, taker, records in waiting:
-        uplink = takers.get(succession.successors.get(name, name), taker)
-        if uplink not in receivers and name not in succession.withheld:
-            uplink = deliveries.renamed.uplink_for(name, moved, receivers)
-        old, new = deliveries.renamed.receiver(name), receivers.get(uplink)
-        if old is not None and new is not None and old != new:
-            counts[old.describe(taker or uplink_of(name)), new.describe(uplink)] += records
-    return [
-        f"Values are waiting for {source} (up to {format_count(count, 'record')}). This change sends them to"
-        f" a different address: {target}. If they must not go there, give the new receiver its own uplink"
-        " name and keep the old uplink until they are delivered."
-        for (source, target), count in counts.items()
-        if count
-    ]
+_WAIT: Final = "To avoid this, apply the change after they are delivered."
+_REMOVED: Final = (
+    "This change removes it, so they will not be delivered. They stay on disk within the buffer's limits, and"
+    " are delivered if you restore it."
+)
+_RULE_CHANGED: Final = _Outcome(
+    "This change replaces or removes their rule. If the gateway restarts before they are delivered, they stay"
+    " on disk until you restore the rule."
+)
+_SMALLER_BUFFER: Final = _Outcome(
+    "They exceed the new limits of their buffer, so the oldest will be dropped once the change is confirmed.",
+    _WAIT,
+)
+
+
+def backlog_consequences(deliveries: Deliveries, change: Change) -> Iterator[Consequence]:
+    """Yield a consequence for each consumer whose backlog is at risk, or goes elsewhere."""
+    facts, before = change.new(DeliveryFacts), deliveries.consumers.assignment
+    waiting = [(item, records) for item, _, records in deliveries.backlogs() if records]
+    stranded = deliveries.stranded.by_stream()
+    if facts is None or not (waiting or stranded):
+        return
+    after = assign(before, facts.consumers)
+    limits: dict[str, list[BufferLimits]] = {}
+    for limit in facts.limits:
+        limits.setdefault(f"{after.keys[limit.consumer]} {limit.rule}", []).append(limit)
+    tags = _changed_tags(change.succession)
+    counts: Counter[tuple[str, _Outcome]] = Counter()
+    for item, records in waiting:
+        if (old := before.consumer(item.name)) is None:
+            continue
+        outcomes = list(_outcomes(item, old, after, tags))
+        if any(deliveries.exceeds(item.name, limit) for limit in limits.get(item.name, ())):
+            outcomes.append(_SMALLER_BUFFER)
+        for outcome in outcomes:
+            counts[item.taker if old.is_server else f"uplink {old.name}", outcome] += records
+    for stream, records in [*((item.name, records) for item, records in waiting), *stranded.items()]:
+        holder, new = before.holders.get(before.owner(stream)), after.consumer(stream)
+        if holder and new and not new.is_server and holder.consumer.receiver != new.receiver:
+            outcome = _Outcome(
+                f"This change sends them to a different address: {new.receiver.describe(new.name)}.",
+                "If they must not go there, give the new receiver its own uplink name and keep the old uplink"
+                " until they are delivered.",
+            )
+            counts[holder.consumer.receiver.describe(holder.consumer.name), outcome] += records
+    for (consumer, outcome), count in counts.items():
+        amount = format_count(count, "record")
+        yield Consequence(
+            subject="backlogs",
+            impact=outcome.impact,
+            summary=f"Values are waiting for {consumer} (up to {amount}). {outcome.text}",
+            items=outcome.items,
+            remedy=outcome.remedy,
+        )
+
+
+class _ChangedTag(NamedTuple):
+    successor: str | None
+    is_taken: bool  # its name now belongs to another tag
+    has_new_unit: bool
+    is_defined: bool  # a Sparkplug birth has a metric for its values
+
+
+def _changed_tags(succession: Succession) -> dict[str, _ChangedTag]:
+    changed = {}
+    for device, outline in succession.old.devices.items():
+        if succession.devices.get(device) == device and outline == succession.new.devices[device]:
+            continue
+        for tag, old in outline.tags.items():
+            name = f"{device}/{tag}"
+            now = succession.tags.get(name)
+            new = succession.new.tag(now or "")
+            is_taken = now != name and succession.new.tag(name) is not None
+            has_new_unit = new is not None and old.unit not in {"", new.unit}
+            is_followed = now == name or is_taken or has_same_identity(succession, name, now)
+            is_defined = new is not None and new.type is old.type and is_followed and not has_new_unit
+            if is_taken or not is_defined:
+                changed[name] = _ChangedTag(now, is_taken, has_new_unit, is_defined)
+    return changed
+
+
+def _outcomes(
+    item: Subscription, old: Consumer, after: Assignment, tags: Mapping[str, _ChangedTag]
+) -> Iterator[_Outcome]:
+    new, is_kept = after.consumer(item.name), after.successor(item.name) is not None
+    if new is None or (new.is_server and not is_kept):
+        uid = old.identity.rpartition(" ")[2]
+        yield _Outcome(_REMOVED, "" if new else f"If it was renamed, add `uid: {uid}` to it.")
+        return
+    if new.name != old.name:
+        yield _Outcome(f"They follow it to its new name, {new.name.rpartition(' ')[2]}.", impact=Impact.NOTE)
+    if item.rule is None or item.match is None:
+        return
+    tags = {name: tag for name, tag in tags.items() if item.match.covers(*name.split("/", 1))}
+    if taken := [f"{name} → {tag.successor or 'removed'}" for name, tag in tags.items() if tag.is_taken]:
+        yield _Outcome(
+            "Some names will belong to other tags, so their values are sent under the new name of their own"
+            f" tag, or with the suffix `{REMOVED_SUFFIX}`.",
+            _WAIT,
+            tuple(taken),
+        )
+    if new.kind == "sparkplug" and not is_kept:
+        yield _RULE_CHANGED
+    elif unsendable := [
+        name
+        for name, tag in tags.items()
+        if (not tag.is_defined if new.kind == "sparkplug" else item.rule.model.table and tag.has_new_unit)
+    ]:
+        yield _Outcome(
+            "It cannot send the values of tags whose name, type or unit is gone: they will be set aside as"
+            " rejected messages until you restore the tags or discard the values.",
+            _WAIT,
+            tuple(unsendable),
+        )

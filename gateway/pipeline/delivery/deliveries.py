@@ -4,29 +4,35 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from typing import Final, TypeAlias
 
 import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.config.site import PublishRule, Site
+from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.point import Layout, Priority
+from gateway.core.probation import Probation
 from gateway.core.service import Part, ServiceHealth
 from gateway.pipeline.delivery.earlier_runs import stored_backlog, unacknowledged_ranges
+from gateway.pipeline.delivery.earlier_tags import EarlierTags
 from gateway.pipeline.delivery.ledger import Ledger
-from gateway.pipeline.delivery.renamed import RenamedStreams, renamed_uplinks
+from gateway.pipeline.delivery.spool_cursor import SpoolCursor, safe_position
+from gateway.pipeline.delivery.stored_consumers import StoredConsumers
 from gateway.pipeline.delivery.stored_rules import StoredRules
 from gateway.pipeline.delivery.stranded import StrandedBacklogs
 from gateway.pipeline.flow.hub import Hub, Stream
 from gateway.pipeline.flow.outbox import Cursor as OutboxCursor
 from gateway.pipeline.flow.outbox import Outbox, Position
 from gateway.pipeline.flow.spool import Spool
-from gateway.pipeline.journal.cursor import Cursor
+from gateway.pipeline.journal.copies import Copies
+from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.stats import CursorStats
-from gateway.pipeline.plan.receivers import receivers_of
+from gateway.pipeline.plan.consumers import BufferLimits
 from gateway.pipeline.plan.rules import RuleCompiler
 from gateway.pipeline.plan.subscriptions import (
     LANES,
@@ -38,7 +44,6 @@ from gateway.pipeline.plan.subscriptions import (
     keep_ns,
     overflow_policy,
     rule_subscription,
-    stream_name,
     subscriptions_of,
     to_replay,
     to_report_policy,
@@ -46,6 +51,9 @@ from gateway.pipeline.plan.subscriptions import (
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 
 _log = logging.getLogger("gateway.rules")
+
+_PRUNE_EVERY_S: Final = 60
+_Key: TypeAlias = tuple[str, Priority]  # stream name and lane
 
 
 class Delivery(msgspec.Struct):
@@ -76,7 +84,9 @@ class Deliveries(Part):
         reading: Worker,
         least_buffer_bytes: int,
         spool: Spool | None,
-        renamed: RenamedStreams,
+        consumers: StoredConsumers,
+        earlier_tags: EarlierTags,
+        probation: Probation,
         stored: StoredRules,
         ledger: Ledger,
         fail: Callable[[BaseException], None],
@@ -93,89 +103,151 @@ class Deliveries(Part):
         self._fail = fail
         self._has_disk_failed = False
         self.ledger = ledger
-        self.renamed = renamed
+        self.consumers = consumers
+        self.earlier_tags = earlier_tags
+        self._probation = probation
+        self._site: Site
+        self._seconds = 0
         self._stored = stored
-        self.stranded = StrandedBacklogs(journal, has_settings=stored.has)
+        self.stranded = StrandedBacklogs(journal, consumers, has_settings=stored.has)
         self._wakers: dict[str, Callable[[], None]] = {}  # wake-up callbacks by consumer
         self._detached: dict[str, None] = {}  # consumers detached since the last configuration, in order
-        self._configured: dict[tuple[str, Priority], Delivery] = {}
-        self._draining: dict[tuple[str, Priority], Delivery] = {}
-        self._corrected: dict[str, PublishRule] = {}  # the successor of each removed rule, by stream name
+        self._configured: dict[_Key, Delivery] = {}
+        self._draining: dict[_Key, Delivery] = {}
+        self._subscriptions: dict[str, Subscription] = {}  # the configured ones, by stream name
+        self._streams: dict[str, str] = {}  # see `stream_of`
+        probation.on_end(self._apply_limits)
 
     def set_site(self, site: Site, layouts: Iterable[Layout]) -> None:
         """Apply the subscriptions of `site`. A removed publish rule still delivers its backlog."""
         for consumer in self._detached:
             self._reset_outboxes(consumer)
         self._detached.clear()
+        self._site = site
+        end = max(*map(self._journal.end, LANES), self._hub.position)
+        self.earlier_tags.set_site(site, end, has_backlog=self._has_records(end))
+        self._assign_streams()
+        previous, self._configured, self._draining = self._draining | self._configured, {}, {}
         all_layouts = IndexedLayouts(layouts)
-        self._find_changed_topics(site)
-        before = [name for name, _lane in self._configured] or [
-            name for _lane, name in self._journal.orphans()
-        ]
-        successors = self.renamed.successors(set(before), site)
-        for name in self.renamed.withheld:
-            self._corrected.pop(name, None)
-        self._corrected |= {
-            name: subscription.rule
-            for name, subscription in successors.items()
-            if subscription.rule is not None
-        }
-        deliveries: dict[tuple[str, Priority], Delivery] = {}
-        subscriptions = tuple(subscriptions_of(site))
-        for subscription in subscriptions:
+        for name, subscription in self._subscriptions.items():
             columns = columns_of(subscription, all_layouts)
             for priority in LANES:
                 lane = self._lane(subscription, priority)
-                deliveries[subscription.name, lane] = self._delivery(
-                    site, subscription, lane, columns[priority]
+                delivery = self._delivery(
+                    subscription, lane, columns[priority], previous.pop((name, lane), None)
                 )
-        for (name, lane), removed in (self._draining | self._configured).items():
-            self._draining.pop((name, lane), None)
-            if (name, lane) in deliveries:
-                continue
-            removed.cursor.is_configured = False  # keeps its backlog, but never blocks writers
-            if not removed.outbox.waiting and not removed.outbox.has_backlog:
-                continue
-            taker = removed.kept.taker
-            if taker in site.uplinks and successors.get(name, removed.kept).taker == taker:
-                self._draining[name, lane] = removed
-            if name in self._corrected or name in successors:
-                continue
+                delivery.outbox.traffic = _traffic_of(subscription, site)
+                self._configured[name, lane] = delivery
+        for removed in previous.values():
+            self._keep_draining(removed)
+        rules = {name: item.rule for name, item in self._subscriptions.items() if item.rule is not None}
+        self._stored.update(site, rules, self.consumers.assignment.successors, end, self._has_backlog)
+        for lane, name in self._journal.orphans():
+            if (name, lane) not in self._draining:
+                self._adopt(name, lane, previous.get((name, lane)))
+        self._order_backlogs()
+        self._set_renaming()
+        every = self._configured | self._draining
+        self.consumers.save(
+            self._journal_streams(), {item.name for item, _, count in self.backlogs() if count}
+        )
+        self.ledger.detach_others(every)
+        self.stranded.update(self._draining)
+        self.routes = RuleCompiler(
+            site,
+            self.draining_rules() | {name: (rule,) for name, rule in rules.items()},
+            {name: item.kept.events for (name, _lane), item in every.items() if item.kept.events},
+            recorded_until=end,
+        ).routes
+
+    def _assign_streams(self) -> None:
+        subscriptions = list(subscriptions_of(self._site))
+        self.consumers.apply(self._site, subscriptions, self._journal_streams(), self._stored)
+        self._streams = {item.name: self.consumers.stream(item) for item in subscriptions}
+        stored = [msgspec.structs.replace(item, name=self._streams[item.name]) for item in subscriptions]
+        self._subscriptions = {item.name: item for item in stored}
+
+    def _journal_streams(self) -> list[str]:
+        return sorted({*self._subscriptions, *(name for _lane, name in self._journal.orphans())})
+
+    def stream_of(self, name: str) -> str:
+        """Return the journal's name for a stream of the configuration. They differ after a rename."""
+        return self._streams.get(name, name)
+
+    def in_journal(self, copies: Copies) -> Copies:
+        """Return the configuration's copies by the journal's stream names."""
+        if all(name == stream for name, stream in self._streams.items()):
+            return copies
+        return {(self.stream_of(name), layout): columns for (name, layout), columns in copies.items()}
+
+    def _successor(self, stream: str) -> Subscription | None:
+        return self._subscriptions.get(self.consumers.assignment.successor(stream) or stream)
+
+    def _keep_draining(self, removed: Delivery) -> None:
+        """Let a removed subscription deliver its backlog, unless its uplink is gone or has another name."""
+        removed.cursor.is_configured = False  # keeps its backlog, but never blocks writers
+        if not removed.outbox.waiting and not removed.outbox.has_backlog:
+            return
+        name, taker = removed.kept.name, removed.kept.taker
+        consumer = self.consumers.assignment.consumer(name)
+        is_assigned = removed.kept.events is None or removed.kept.events.stream.startswith(f"{taker} ")
+        uplink = (consumer and consumer.name) if is_assigned else taker
+        if uplink == taker and uplink in self._site.uplinks:
+            self._draining[name, removed.lane] = removed
+        if self._successor(name) is None:
+            is_delivered = uplink in self._site.uplinks
             _log.warning(
                 "a removed rule still has an undelivered backlog",
                 extra={
-                    "rule": name,
-                    "lane": lane.name.lower(),
+                    "rule": self.consumers.label(name),
+                    "lane": removed.lane.name.lower(),
                     "records_max": removed.outbox.backlog,
-                    "now": "delivered with the rule's previous settings"
-                    if removed.kept.taker in site.uplinks
-                    else "kept on disk",
+                    "now": "delivered with the rule's previous settings" if is_delivered else "kept on disk",
                 },
             )
-        self._configured = deliveries
-        for delivery in deliveries.values():
-            delivery.outbox.traffic = _traffic_of(delivery.kept, site)
-        end = max(*map(self._journal.end, LANES), self._hub.position)
-        self._stored.update(site, self._corrected, end, self._has_backlog)
-        self._adopt(site, successors)
-        self._order_backlogs()
-        orphans = set(self._journal.orphans())
-        for subscription in subscriptions:
-            self._drain_other_lane(site, subscription, orphans)
-        self._record_receivers(site, {name for _lane, name in orphans})
-        self.ledger.detach_others(self._configured | self._draining)
-        self.stranded.update(self._draining, frozenset(site.uplinks))
-        events = {
-            name: delivery.kept.events
-            for (name, _lane), delivery in self._draining.items()
-            if delivery.kept.events
-        }
-        self.routes = RuleCompiler(site, self.draining_rules(), events).routes
 
-    def _record_receivers(self, site: Site, orphans: Collection[str]) -> None:
+    def _adopt(self, name: str, lane: Priority, previous: Delivery | None) -> None:
+        """Deliver the backlog of a stream that is not configured in this lane, if any consumer can."""
+        cursor = self._journal.saved_cursor(name, lane=lane)
+        if previous is None and not (cursor and cursor.waiting) and not self._stored.kind(name):
+            return
+        subscription, consumer = self._successor(name), self.consumers.assignment.consumer(name)
+        columns: Mapping[Layout, tuple[int, ...]] = {}
+        if subscription is None and consumer is not None and not consumer.is_server:
+            if previous and previous.outbox.waiting and self._stored.kind(name) in {"", consumer.kind}:
+                subscription, columns = previous.kept.on_uplink(consumer.name), previous.stream.columns
+            elif (rule := self._stored.rule(name, self._site, consumer.name)) is not None:
+                subscription = rule_subscription(rule)
+        if subscription is None:
+            return
+        left = self._delivery(msgspec.structs.replace(subscription, name=name), lane, columns)
+        left.cursor.is_configured = False
+        if left.outbox.has_backlog:
+            self._draining[name, lane] = left
+
+    def renaming(self, uplink: str) -> Callable[[Batch], Batch]:
+        """Return the function that gives a record the names under which an uplink sends it."""
+        # Births define only the current names.
+        return partial(self.earlier_tags.rename, follows_uid=self._site.uplinks[uplink].kind == "sparkplug")
+
+    def _set_renaming(self) -> None:
+        for item in (*self._configured.values(), *self._draining.values()):
+            is_needed = self.earlier_tags and item.kept.rule is not None
+            item.outbox.rename = self.renaming(item.kept.taker) if is_needed else None
+
+    def each_second(self) -> None:
+        """Once a minute, forget the earlier configurations whose records are all delivered."""
+        self._seconds += 1
+        if not self._seconds % _PRUNE_EVERY_S and self.earlier_tags.prune(self._has_records):
+            self._set_renaming()
+
+    def _has_records(self, until: Position) -> bool:
+        """Return whether a record of a publish rule up to a position may still be sent."""
         every = (*self._configured.values(), *self._draining.values())
-        waiting = {item.kept.name for item in every if item.outbox.backlog or item.outbox.has_backlog}
-        self.renamed.record(site, {item.kept.name: item.kept.taker for item in every}, waiting, orphans)
+        cursors = [item.cursor for item in every if item.kept.rule is not None and item.outbox.waiting]
+        orphans = (self._journal.saved_cursor(name, lane=lane) for lane, name in self._journal.orphans())
+        cursors += [cursor for cursor in orphans if cursor is not None and cursor.waiting]
+        return self.ledger.has_set_aside or any(cursor.low < until for cursor in cursors)
 
     def _has_backlog(self, name: str, until: Position) -> bool:
         """Return whether a stream may have unacknowledged records up to a position."""
@@ -193,21 +265,21 @@ class Deliveries(Part):
     def _order_backlogs(self) -> None:
         """Order a rule's backlog from its old topics before its newer values, since they now share a topic.
 
-        If a topic or uplink name is changed back, queued values from its first use come after the others.
+        If a topic is changed back, queued values from its first use come after the others.
         """
         ahead: dict[tuple[str, Priority], list[Outbox]] = {}
-        rules = [delivery.kept.rule for delivery in self._configured.values()]
         by_topic = {
-            (rule.uplink, rule.model.topic, rule.model.table): rule for rule in rules if rule is not None
+            (rule.uplink, rule.model.topic, rule.model.table): item
+            for item in self._subscriptions.values()
+            if (rule := item.rule) is not None
         }
         for (old, lane), left in self._draining.items():  # oldest first
-            now, rule = self._corrected.get(old), left.kept.rule
+            now, rule = self._successor(old), left.kept.rule
             # A backlog that waits for a faster network link must not delay another rule.
             if now is None and rule is not None and rule.model.on_slow_line != "wait":
                 # Its `match` or `where` has changed.
                 now = by_topic.get((rule.uplink, rule.model.topic, rule.model.table))
-                now = None if now is None or stream_name(now) == old else now
-            before = [] if now is None else ahead.setdefault((stream_name(now), lane), [])
+            before = [] if now is None or now.name == old else ahead.setdefault((now.name, lane), [])
             left.outbox.follow(before)
             before.append(left.outbox)
         for key, delivery in self._configured.items():
@@ -220,62 +292,10 @@ class Deliveries(Part):
         )
         return Priority.SPILLED if is_spilled else priority
 
-    def _drain_other_lane(
-        self, site: Site, subscription: Subscription, orphans: Collection[tuple[Priority, str]]
-    ) -> None:
-        """Deliver the backlog that a change of durability has left in the other lane."""
-        name = subscription.name
-        lane = (
-            Priority.NORMAL
-            if self._lane(subscription, Priority.NORMAL) is Priority.SPILLED
-            else Priority.SPILLED
-        )
-        if (lane, name) not in orphans or (name, lane) in self._draining:
-            return
-        left = self._delivery(site, subscription, lane, {})
-        left.cursor.is_configured = False
-        if left.outbox.has_backlog:
-            self._draining[name, lane] = left
-
-    def _find_changed_topics(self, site: Site) -> None:
-        """Find the rules whose topic has changed, so that their backlog goes to the new topic."""
-        if not self._configured:  # at startup, only the journal knows the previous rules
-            names = {name for _lane, name in self._journal.orphans()}
-            self._corrected = self._stored.corrected(site) | corrected_since(names, site)
-            return
-        corrected = corrected_rules(
-            {delivery.kept.name: delivery.kept.rule for delivery in self._configured.values()}, site
-        )
-        configured = {stream_name(rule) for rule in site.publish}
-        for name, rule in self._corrected.items():
-            successor = corrected.get(stream_name(rule))
-            if successor is not None or stream_name(rule) in configured:
-                corrected[name] = successor or rule
-        self._corrected = corrected
-
-    def _adopt(self, site: Site, successors: Mapping[str, Subscription]) -> None:
-        """Deliver the backlog that a rule stored under a previous topic, selection or uplink name."""
-        uplinks = renamed_uplinks((old, new.name) for old, new in successors.items())
-        configured, receivers = {name for name, _lane in self._configured}, receivers_of(site)
-        for lane, name in self._journal.orphans():
-            rule = self._corrected.get(name)
-            subscription = successors.get(name) if rule is None else rule_subscription(rule)
-            if (name, lane) in self._draining or name in self.renamed.withheld:
-                continue
-            if subscription is None and name not in configured:
-                rule = self._stored.rule(name, site, self.renamed.uplink_for(name, uplinks, receivers))
-                subscription = None if rule is None else rule_subscription(rule)
-            if subscription is None:
-                continue
-            left = self._delivery(site, msgspec.structs.replace(subscription, name=name), lane, {})
-            left.cursor.is_configured = False
-            if left.outbox.has_backlog:
-                self._draining[name, lane] = left
-
     def draining_rules(self) -> dict[str, tuple[PublishRule, ...]]:
         """Return the removed rules that still have a backlog, by stream: any successor, then the original."""
         return {
-            name: (*([self._corrected[name]] if name in self._corrected else ()), delivery.kept.rule)
+            name: (*([now.rule] if (now := self._successor(name)) and now.rule else ()), delivery.kept.rule)
             for (name, _lane), delivery in self._draining.items()
             if delivery.kept.rule is not None
         }
@@ -382,11 +402,23 @@ class Deliveries(Part):
         every = (*self._configured.values(), *self._draining.values())
         return [(item.kept, item.cursor.is_configured, item.outbox.backlog) for item in every]
 
+    def exceeds(self, stream: str, limits: BufferLimits) -> bool:
+        """Return whether lower limits would drop a part of a stream's backlog."""
+        max_bytes = max(self._least_buffer_bytes, limits.max_bytes)
+        return any(
+            max_bytes < min(cursor.lag_bytes, cursor.max_bytes)
+            or limits.keep_ns < min(self._journal.age_max_ns(lane, cursor), cursor.keep_ns)
+            for lane in ((limits.lane,) if limits.lane is Priority.ALARM else (limits.lane, Priority.SPILLED))
+            if (cursor := self._journal.saved_cursor(stream, lane=lane)) is not None and cursor.waiting
+        )
+
     def queue_levels(self, consumer: str) -> Iterator[Level]:
         """Yield the queue depths and limits of a consumer's outboxes."""
         for delivery in self.for_consumer(consumer):
             for level in delivery.outbox.levels():
-                yield level.of(consumer, delivery.lane.name.lower(), delivery.cursor.name)
+                yield level.of(
+                    consumer, delivery.lane.name.lower(), self.consumers.label(delivery.cursor.name)
+                )
 
     def cursors(self, consumer: str) -> list[CursorStats]:
         """Return the statistics of a consumer's journal cursors."""
@@ -419,27 +451,40 @@ class Deliveries(Part):
                 ages_ns.append(min(wall_ns - stored.oldest_ns, age_max_ns))
         return max(ages_ns)
 
-    def _delivery(
-        self,
-        site: Site,
-        subscription: Subscription,
-        lane: Priority,
-        columns: Mapping[Layout, tuple[int, ...]],
-    ) -> Delivery:
+    def _cursor(self, subscription: Subscription, lane: Priority) -> Cursor:
+        """Configure a subscription's cursor. On probation, its limits do not shrink."""
         name, buffer = subscription.name, subscription.buffer
-        stream = Stream(name=name, policy=to_report_policy(subscription.report), lane=lane, columns=columns)
+        age_ns, full = keep_ns(buffer, lane), overflow_policy(buffer, lane)
+        max_bytes = max(self._least_buffer_bytes, buffer_bytes(self._site, buffer, lane))
+        if self._probation.is_active and (saved := self._journal.saved_cursor(name, lane=lane)) is not None:
+            age_ns, max_bytes = max(age_ns, saved.keep_ns), max(max_bytes, saved.max_bytes)
+            full = saved.full if saved.full is OverflowPolicy.BLOCK else full
         self.ledger.set_expiry(name, lane, is_configured=is_keep_configured(buffer, lane))
-        cursor = self._journal.cursor(
+        return self._journal.cursor(
             name,
             lane=lane,
             streams=frozenset({name}),
-            keep_ns=keep_ns(buffer, lane),
-            max_bytes=max(self._least_buffer_bytes, buffer_bytes(site, buffer, lane)),
-            full=overflow_policy(buffer, lane),
+            keep_ns=age_ns,
+            max_bytes=max_bytes,
+            full=full,
             # a server's clients have no sequence numbers to detect duplicates
             is_precise=subscription.rule is None,
         )
-        before = self._configured.get((name, lane)) or self._draining.get((name, lane))
+
+    def _apply_limits(self) -> None:
+        for delivery in self._configured.values():
+            self._cursor(delivery.kept, delivery.lane)
+
+    def _delivery(
+        self,
+        subscription: Subscription,
+        lane: Priority,
+        columns: Mapping[Layout, tuple[int, ...]],
+        before: Delivery | None = None,
+    ) -> Delivery:
+        name, buffer = subscription.name, subscription.buffer
+        stream = Stream(name=name, policy=to_report_policy(subscription.report), lane=lane, columns=columns)
+        cursor = self._cursor(subscription, lane)
         if before is not None and before.kept.taker == subscription.taker:
             before.outbox.set_replay(to_replay(buffer))
             return Delivery(subscription, lane, stream, cursor, before.outbox)
@@ -497,68 +542,3 @@ def _traffic_of(subscription: Subscription, site: Site) -> tuple[str, float]:
         return ("", 1.0)
     shares, name = site.uplinks[subscription.rule.uplink].model.shares, subscription.rule.model.traffic
     return ("", 100 - sum(shares.values()) or 1.0) if name is None else (name, shares[name])
-
-
-def corrected_rules(before: Mapping[str, PublishRule | None], site: Site) -> dict[str, PublishRule]:
-    """Return the successors of rules whose topic was changed, by old stream name.
-
-    A topic counts as changed if exactly one rule was removed and one added for the same uplink and points.
-    """
-    now = {stream_name(rule): rule for rule in site.publish}
-    removed = {
-        name: _selection_key(rule) for name, rule in before.items() if rule is not None and name not in now
-    }
-    added = {name: _selection_key(rule) for name, rule in now.items() if name not in before}
-    return {old: now[new] for old, new in _unique_pairs(removed, added)}
-
-
-def corrected_since(before: Collection[str], site: Site) -> dict[str, PublishRule]:
-    """Like `corrected_rules`, but using only the stream names, which contain uplink, topic and match."""
-    now = {stream_name(rule): rule for rule in site.publish}
-    removed = {name: _uplink_and_match(name) for name in before if name not in now and name.count(" ") > 1}
-    added = {name: _uplink_and_match(name) for name in now if name not in before}
-    return {old: now[new] for old, new in _unique_pairs(removed, added)}
-
-
-def _unique_pairs(removed: Mapping[str, Hashable], added: Mapping[str, Hashable]) -> list[tuple[str, str]]:
-    """Pair each removed name with the added name of the same key, if no other name has that key."""
-    removed_counts, added_counts = Counter(removed.values()), Counter(added.values())
-    by_key = {key: name for name, key in added.items()}
-    return [
-        (name, by_key[key]) for name, key in removed.items() if removed_counts[key] == added_counts[key] == 1
-    ]
-
-
-def _uplink_and_match(name: str) -> tuple[str, str]:
-    return name.partition(" ")[0], name.rpartition(" ")[2]
-
-
-def _selection_key(rule: PublishRule) -> Hashable:
-    return (rule.uplink, tuple(rule.model.match), frozenset(rule.model.where.items()))
-
-
-class SpoolCursor:
-    """A cursor on the spilled lane. It also tells the spool which records no longer need to be written."""
-
-    def __init__(self, cursor: Cursor, spool: Spool) -> None:
-        self._cursor = cursor
-        self._spool = spool
-
-    def acknowledge(self, after: Position, upto: Position) -> None:
-        """Acknowledge a range in both the cursor and the spool."""
-        self._cursor.acknowledge(after, upto)
-        self._spool.on_acknowledged(upto)
-
-    def skip(self, after: Position, upto: Position) -> None:
-        """Pass a range without readable records."""
-        self._cursor.skip(after, upto)
-
-    def is_acknowledged(self, position: Position) -> bool:
-        """Return whether the record at `position` is finished or was evicted."""
-        return self._cursor.is_acknowledged(position)
-
-
-def safe_position(journal: Journal, spool: Spool) -> Position:
-    """Return the position up to which all records of spilling rules are acknowledged or on disk."""
-    committed = journal.committed(Priority.SPILLED)
-    return committed if committed < journal.end(Priority.SPILLED) else max(committed, spool.low())

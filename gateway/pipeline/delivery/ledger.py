@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container
+from collections.abc import Callable, Container
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -43,7 +43,9 @@ class _Queue(msgspec.Struct):
 class Ledger:
     """Keeps each receiver's counts for the whole run, while reloads replace its outboxes."""
 
-    def __init__(self, journal: Journal, spool: Spool | None, losses: LossRegister) -> None:
+    def __init__(
+        self, journal: Journal, spool: Spool | None, losses: LossRegister, label: Callable[[str], str]
+    ) -> None:
         """Count the backlogs in `journal`, which is open and has no configured cursor yet."""
         self.losses: Final = losses
         self._journal: Final = journal
@@ -53,6 +55,7 @@ class Ledger:
         self._expiring: Final[set[_Key]] = set()  # queues whose age limit the user wrote
         self._history: Final = RecordCounts(partial(losses.add, *_HISTORY))
         self._unstored = 0
+        self._label: Final = label  # returns the name under which a stream is shown
         for lane, name in journal.orphans():
             if (cursor := journal.saved_cursor(name, lane=lane)) is not None:
                 self._queue(lane, cursor)
@@ -61,8 +64,16 @@ class Ledger:
     def counts(self, stream: str) -> RecordCounts:
         """Return the counts of a stream's receiver."""
         if stream not in self._counts:
-            self._counts[stream] = RecordCounts(partial(self.losses.add, *_receiver(stream)))
+            self._counts[stream] = RecordCounts(partial(self._on_drop, stream))
         return self._counts[stream]
+
+    def _on_drop(self, stream: str, reason: DropReason, records: int) -> None:
+        self.losses.add(*_receiver(self._label(stream)), reason, records)
+
+    @property
+    def has_set_aside(self) -> bool:
+        """Whether any receiver has records outside the journal."""
+        return any(counts.set_aside for counts in self._counts.values())
 
     def set_expiry(self, stream: str, lane: Priority, *, is_configured: bool) -> None:
         """Set whether the user wrote a queue's age limit. Call it before the limit is applied."""
@@ -110,7 +121,7 @@ class Ledger:
             if queue.cursor.is_configured:
                 configured.add(stream)
         accounts = [
-            counts.account(*_receiver(stream), waiting=waiting[stream])
+            counts.account(*_receiver(self._label(stream)), waiting=waiting[stream])
             for stream, counts in self._counts.items()
             if stream in configured or counts.accepted or waiting[stream]
         ]

@@ -75,11 +75,13 @@ class RejectedMessages:
         run_in_thread: RunInThread,
         republish: Callable[[str], bool],
         counts: Callable[[str], RecordCounts],
+        is_on_probation: Callable[[], bool] = lambda: False,
     ) -> None:
         """`republish(buffer)` publishes the current values of a rule again, or returns False if it cannot.
 
         `counts(buffer)` returns the counts of that rule.
         """
+        self._is_on_probation: Final = is_on_probation
         self._counts: Final = counts
         self._records: Final = RejectedCounts(counts)
         self._replacements = 0  # the last seen value of `RejectedFile.replacements`
@@ -90,7 +92,7 @@ class RejectedMessages:
         self.error = ""  # why the file cannot be written
         self.is_orphaned = False  # its uplink is not configured: nothing is retried or dropped
         self.path: Final = path
-        self._uplink: Final = uplink
+        self._uplink = uplink
         self._clock: Final = clock
         self._launch: Final = launch
         self._run_in_thread: Final = run_in_thread
@@ -116,6 +118,10 @@ class RejectedMessages:
     def attach(self, wake: Callable[[], None], buffers: Mapping[EntrySource, RejectedBuffer]) -> None:
         """Set the uplink to wake and the buffers of its rules."""
         self._wake, self._buffers = wake, buffers
+
+    def rename(self, uplink: str) -> None:
+        """Set the name under which the uplink is logged."""
+        self._uplink = self._retries.uplink = uplink
 
     def detach(self) -> None:
         """Requeue the messages in flight, because the uplink has stopped."""
@@ -377,6 +383,7 @@ class RejectedMessages:
             buffers={buffer.name: buffer for buffer in self._buffers.values()},
             elapsed_ns=self._elapsed_base_ns + now_ns,
             is_time_due=is_time_due,
+            is_on_probation=self._is_on_probation(),
             is_limited=not self.is_orphaned,
         )
         closings = [self.topics[read.topic].closings for read in reads]

@@ -58,6 +58,7 @@ class Changes(msgspec.Struct, frozen=True, kw_only=True):
     buffers: Mapping[str, RejectedBuffer]
     elapsed_ns: int  # running time of the file; time without power does not count
     is_time_due: bool  # save the running time even if nothing else changes
+    is_on_probation: bool = False  # if so, the messages of removed rules are all kept
     is_limited: bool = True  # False: the limits of the buffers are unknown, so nothing is dropped
 
 

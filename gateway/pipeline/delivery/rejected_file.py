@@ -121,9 +121,7 @@ class RejectedFile:
             new_records = {record for record in records if not _has_record(database, record)}
             _write(database, changes)
             removed = _delete(database, dict.fromkeys(changes.delivered))
-            dropped = (
-                _trim(database, changes.buffers, changes.elapsed_ns, removed) if changes.is_limited else []
-            )
+            dropped = _trim(database, changes, removed) if changes.is_limited else []
             if changes.is_time_due or database.total_changes != before:
                 database.execute("DELETE FROM topics WHERE topic NOT IN (SELECT topic FROM usage)")
                 database.execute(
@@ -241,20 +239,18 @@ def _delete(database: sqlite3.Connection, reasons: Mapping[int, DropReason | Non
 
 
 def _trim(
-    database: sqlite3.Connection,
-    buffers: Mapping[str, RejectedBuffer],
-    elapsed_ns: int,
-    removed: list[RemovedMessage],
+    database: sqlite3.Connection, changes: Changes, removed: list[RemovedMessage]
 ) -> list[tuple[bytes, str, int]]:
     """Delete the oldest messages that exceed their buffer, and add them to `removed`.
 
     Return topic, buffer and retain flag of each.
     """
+    buffers, elapsed_ns = changes.buffers, changes.elapsed_ns
     reasons: dict[int, DropReason] = {}
     excess: dict[int, tuple[bytes, str, int]] = {}
     for name, used in database.execute("SELECT buffer, sum(size) FROM usage GROUP BY buffer").fetchall():
         buffer = buffers.get(name) or RejectedBuffer(name)
-        if buffer.is_blocking:
+        if buffer.is_blocking or (changes.is_on_probation and name not in buffers):
             continue
         too_old = DropReason.EXPIRED if buffer.is_keep_configured else DropReason.TOO_OLD
         over_bytes = used - buffer.max_bytes

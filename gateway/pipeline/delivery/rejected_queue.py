@@ -30,7 +30,7 @@ class RetryQueue:
         self.changed: Final[set[bytes]] = set()  # topics whose state is not saved
         self.loaded: Final[set[int]] = set()  # ids of messages that are ready or in flight
         self.logged = 0  # topics logged in this minute
-        self._uplink: Final = uplink
+        self.uplink = uplink
         self._clock: Final = clock
 
     def reset(self) -> None:
@@ -69,7 +69,7 @@ class RetryQueue:
             self.logged += 1
             _log.error(
                 "messages on a topic were rejected; they stay on disk and will be retried",
-                extra={"uplink": self._uplink, "topic": topic.text, "reason": rejection.reason},
+                extra={"uplink": self.uplink, "topic": topic.text, "reason": rejection.reason},
             )
         is_unknown = rejection.scope is RejectionScope.UNKNOWN
         topic.is_held = rejection.scope is RejectionScope.TOPIC or (is_unknown and holds_if_unknown)
@@ -139,5 +139,5 @@ class RetryQueue:
                 self.logged += 1
                 _log.info(
                     "the rejected messages of a topic have been delivered",
-                    extra={"uplink": self._uplink, "topic": topic.text},
+                    extra={"uplink": self.uplink, "topic": topic.text},
                 )

@@ -13,6 +13,7 @@ from gateway.core.clock import Clock
 from gateway.core.point import Priority
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.delivery.assignment import Assignment
 from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
 from gateway.pipeline.delivery.rejected import RejectedMessages
 from gateway.pipeline.delivery.rejected_changes import RejectedBuffer
@@ -44,9 +45,11 @@ class RejectedStores:
         state: Path,
         launch: Launch,
         run_in_thread: RunInThread,
+        is_on_probation: Callable[[], bool] = lambda: False,
     ) -> None:
         self.by_uplink: Final[dict[str, RejectedMessages]] = {}
         self.kinds: Final[dict[str, str]] = {}  # kind of each uplink, for `resend --via`
+        self._is_on_probation: Final = is_on_probation
         self._clock: Final = clock
         self._hub: Final = hub
         self._deliveries: Final = deliveries
@@ -56,23 +59,33 @@ class RejectedStores:
         self._run_in_thread: Final = run_in_thread
         self._requests: RejectedRequestHandler | None = None
 
-    async def set_uplinks(self, names: Collection[str]) -> None:
-        """Open the stores of new uplinks. Those of other uplinks stay only if they hold something."""
+    async def set_uplinks(self, names: Collection[str], assignment: Assignment | None = None) -> None:
+        """Open the stores of new uplinks. Those of other uplinks stay only if they hold something.
+
+        Each file is named after its uplink's key in `assignment`.
+        """
+        assignment = assignment or Assignment()
+        stores = {assignment.name(store.path.stem): store for store in self.by_uplink.values()}
+        self.by_uplink.clear()
+        self.by_uplink.update(stores)
+        for name, store in stores.items():
+            store.rename(name)
         on_disk = {Path(file).stem for file in self._list_files() if _FILE.fullmatch(file)}
-        for name in [
-            name for name in dict.fromkeys([*names, *sorted(on_disk)]) if name not in self.by_uplink
-        ]:
+        for key in [*(assignment.keys.get(name, name) for name in names), *sorted(on_disk)]:
+            if (name := assignment.name(key)) in self.by_uplink:
+                continue
             store = self.by_uplink[name] = RejectedMessages(
                 name,
-                self._state / DIRECTORY / f"{name}{SUFFIX}",
+                self._state / DIRECTORY / f"{key}{SUFFIX}",
                 clock=self._clock,
                 launch=self._launch,
                 run_in_thread=self._run_in_thread,
-                republish=partial(self._republish, name),
+                republish=partial(self._republish, key),
+                is_on_probation=self._is_on_probation,
                 counts=lambda buffer: self._deliveries.ledger.counts(_stream_of(buffer)),
             )
             store.is_orphaned = name not in names
-            if name in on_disk:
+            if key in on_disk:
                 self.attach(name, lambda: None)
                 await store.sync()
         for name, store in list(self.by_uplink.items()):
@@ -128,9 +141,10 @@ class RejectedStores:
             _log.error("cannot read the stored rejected messages", extra={"reason": str(error)})
             return []
 
-    def _republish(self, uplink: str, buffer: str) -> bool:
+    def _republish(self, key: str, buffer: str) -> bool:
         if self._hub.is_blocked():
             return False
+        uplink = self._deliveries.consumers.assignment.name(key)
         for delivery in self._deliveries.for_consumer(uplink):
             if _buffer_name(delivery) == buffer and delivery.kept.rule is not None:
                 self._hub.resend(delivery.stream)

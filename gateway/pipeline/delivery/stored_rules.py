@@ -16,7 +16,7 @@ from gateway.config.site import PublishRule, Site
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
-from gateway.pipeline.plan.subscriptions import batching_uplinks, stream_name
+from gateway.pipeline.plan.subscriptions import batching_uplinks
 
 _log = logging.getLogger("gateway.rules")
 
@@ -63,34 +63,38 @@ class StoredRules:
     def update(
         self,
         site: Site,
-        corrected: Mapping[str, PublishRule],
+        configured: Mapping[str, PublishRule],
+        successors: Mapping[str, str],
         end: Position,
         has_backlog: Callable[[str, Position], bool],
     ) -> None:
-        """Store the rules of `site`. A removed rule is kept while `has_backlog(stream, until)` is true."""
+        """Store the rules, by stream. A removed one is kept while `has_backlog(stream, until)` is true."""
         batching = batching_uplinks(site)
         rules = {
-            stream_name(rule): _to_stored(rule, site, is_batched=rule.uplink in batching)
-            for rule in site.publish
+            name: _to_stored(rule, site, is_batched=rule.uplink in batching)
+            for name, rule in configured.items()
         }
         for name, stored in self._rules.items():
             until = stored.until or end
             if name not in rules and has_backlog(name, until):
-                successor = stream_name(corrected[name]) if name in corrected else ""
+                successor = successors.get(name, "")
                 rules[name] = msgspec.structs.replace(stored, until=until, successor=successor)
         self._rules = rules
         if (data := msgspec.json.encode(rules)) != self._written:
             self._written = data
             self._worker.submit(partial(self._file.write, data), done=lambda _: None, failed=self._on_error)
 
-    def corrected(self, site: Site) -> dict[str, PublishRule]:
-        """Return the rules of `site` that are the successors of removed rules, by the old stream name."""
-        now = {stream_name(rule): rule for rule in site.publish}
-        return {
-            name: now[stored.successor]
-            for name, stored in self._rules.items()
-            if stored.successor in now and name not in now
-        }
+    def configured(self) -> set[str]:
+        """Return the streams of the configuration that was stored last."""
+        return {name for name, stored in self._rules.items() if stored.until is None}
+
+    def successors(self) -> dict[str, str]:
+        """Return the successor of each removed rule that has one, by stream."""
+        return {name: stored.successor for name, stored in self._rules.items() if stored.successor}
+
+    def kind(self, stream: str) -> str:
+        """Return the kind of a stream's uplink, or an empty string if its rule is not stored."""
+        return self._rules[stream].kind if stream in self._rules else ""
 
     def has(self, stream: str) -> bool:
         """Return whether a stream's backlog needs only its uplink to be delivered."""

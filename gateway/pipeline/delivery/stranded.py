@@ -7,7 +7,7 @@ from collections.abc import Callable, Container
 from typing import Final
 
 from gateway.core.point import Priority
-from gateway.pipeline.delivery.renamed import uplink_of
+from gateway.pipeline.delivery.stored_consumers import StoredConsumers
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.subscriptions import SERVER_PREFIX
 
@@ -17,21 +17,26 @@ _Key = tuple[str, Priority]  # stream name and lane
 class StrandedBacklogs:
     """The records of the journal's orphaned cursors that are not being delivered."""
 
-    def __init__(self, journal: Journal, *, has_settings: Callable[[str], bool]) -> None:
+    def __init__(
+        self, journal: Journal, consumers: StoredConsumers, *, has_settings: Callable[[str], bool]
+    ) -> None:
         """`has_settings(stream)` returns whether the settings of a removed rule are still known."""
         self._journal: Final = journal
         self._has_settings: Final = has_settings
         self._backlogs: list[_Key] = []
-        self._uplinks: Container[str] = ()
+        self._consumers: Final = consumers
 
-    def update(self, draining: Container[_Key], uplinks: Container[str]) -> None:
+    def update(self, draining: Container[_Key]) -> None:
         """Find the backlogs after a change."""
         self._backlogs = [
             (name, lane) for lane, name in self._journal.orphans() if (name, lane) not in draining
         ]
-        self._uplinks = uplinks
 
     def counts(self) -> dict[str, int]:
+        """Return the number of records, by the name under which their stream is shown."""
+        return {self._consumers.label(name): count for name, count in self.by_stream().items()}
+
+    def by_stream(self) -> dict[str, int]:
         """Return the number of records, by stream name."""
         counts: Counter[str] = Counter()
         for name, lane in self._backlogs:
@@ -45,22 +50,24 @@ class StrandedBacklogs:
         return tuple(
             f"up to {count} batches are waiting for {self._remedy(name)} to deliver them, or discard them"
             " with DELETE /api/v1/journal/undeliverable"
-            for name, count in self.counts().items()
+            for name, count in self.by_stream().items()
         )
 
     def discard(self, streams: Container[str]) -> dict[str, int]:
         """Discard the backlogs of these streams, if they are still undeliverable. Return their `counts`."""
         counts = {name: count for name, count in self.counts().items() if name in streams}
-        for name, lane in [key for key in self._backlogs if key[0] in counts]:
+        for name, lane in [key for key in self._backlogs if self._consumers.label(key[0]) in counts]:
             self._backlogs.remove((name, lane))
             self._journal.remove_cursor(name, lane=lane)
         return counts
 
-    def _remedy(self, name: str) -> str:
-        uplink = uplink_of(name)
-        if name.startswith(SERVER_PREFIX) and uplink not in self._uplinks:
+    def _remedy(self, stream: str) -> str:
+        assignment, name = self._consumers.assignment, self._consumers.label(stream)
+        key = assignment.owner(stream)
+        if key.startswith(SERVER_PREFIX):
             return f"{name}, which was removed: restore it"
-        if uplink in self._uplinks:
+        uplink = assignment.name(key)
+        if assignment.consumer(stream) is not None:
             return f"a rule of uplink {uplink} that was changed or removed: restore the rule ({name})"
-        what = "the uplink of this rule" if self._has_settings(name) else "its rule"
+        what = "the uplink of this rule" if self._has_settings(stream) else "its rule"
         return f"uplink {uplink}, which was removed: restore {what} ({name})"

@@ -153,6 +153,7 @@ class Outbox:
         self._ahead: tuple[Outbox, ...] = ()
         self._on_filled: Callable[[], None] | None = None  # see `notify_when_filled`
         self.is_followed = False
+        self.rename: Callable[[Batch], Batch] | None = None  # set while records of earlier tags may wait
         self.stored: StoredBacklog | None = None  # backlog left by earlier runs, if any
 
     # Called by the hub
@@ -400,6 +401,8 @@ class Outbox:
             self._credit = min(_CREDIT_MAX, self._credit + share / max(1e-3, 1 - share))
         self.in_flight += 1
         self.sent += 1
+        if self.rename is not None:
+            batch = self.rename(batch)
         entry = self._taken[position] = Entry(
             self, after, position, batch, stream, False, False, 0, self.counts
         )
@@ -455,8 +458,9 @@ class Outbox:
         self.in_flight += 1
         self.sent += 1
         self.replayed += 1
+        batch = record.batch if self.rename is None else self.rename(record.batch)
         entry = self._taken[record.position] = Entry(
-            self, after, record.position, record.batch, record.stream, is_historical=True, counts=self.counts
+            self, after, record.position, batch, record.stream, is_historical=True, counts=self.counts
         )
         if record.position == hole.upto:
             self._close(hole)

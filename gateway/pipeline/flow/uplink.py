@@ -7,7 +7,7 @@ provides an `UplinkPlugin`. Its `compile_uplink` prepares everything that needs 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias, runtime_checkable
 
@@ -110,7 +110,7 @@ class Route(msgspec.Struct, frozen=True):
     qos: int
     retain: bool
     live_first: bool
-    unselected: frozenset[int] = frozenset()  # the layout's columns that the rule's `where` excludes
+    topics: Callable[[], Iterable[tuple[bytes, str]]] = tuple  # each topic, with its tag or device
 
 
 Routes: TypeAlias = Callable[[str, Layout], Sequence[Route]]
@@ -127,6 +127,8 @@ class UplinkFeed(msgspec.Struct, frozen=True, kw_only=True):
     layouts: Sequence[Layout]
     # by stream: the rule that now encodes the backlog of a rule whose topic or table was changed
     successors: Mapping[str, PublishRule] = {}
+    # returns a record with the names under which to send it; the outboxes have applied it to their entries
+    rename: Callable[[Batch], Batch] = lambda batch: batch
 
 
 class CommandMessage(msgspec.Struct, frozen=True, kw_only=True):
@@ -207,6 +209,8 @@ class UplinkPorts(msgspec.Struct, frozen=True, kw_only=True):
     refused: RejectedStore | None = None  # stores rejected messages; always set in a running gateway
     # the counts of a stream, for an uplink that keeps set-aside records in a file of its own
     counts: Callable[[str], RecordCounts] = lambda _stream: RecordCounts()
+    key: str = ""  # names the uplink's own files, and outlasts a rename; always set in a running gateway
+    is_on_probation: Callable[[], bool] = lambda: False  # whether the configuration may be rolled back
 
 
 @runtime_checkable

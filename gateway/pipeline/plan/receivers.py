@@ -8,8 +8,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.site import Site
-
 _CREDENTIALS: Final = re.compile(r"(?<=//)[^/?#]*@")
 _ORIGIN: Final = re.compile(r"(?:[\w+.-]+://)?[^/?#]*")
 
@@ -23,11 +21,6 @@ class Receiver(msgspec.Struct, frozen=True):
     def describe(self, uplink: str) -> str:
         """Return the uplink's name with this address."""
         return f"uplink {uplink} at {self.address}" if self.address else f"uplink {uplink}"
-
-
-def receivers_of(site: Site) -> dict[str, Receiver]:
-    """Return the receiver of each uplink, by name."""
-    return {name: receiver_of(spec.model) for name, spec in site.uplinks.items()}
 
 
 def receiver_of(model: object) -> Receiver:

@@ -25,19 +25,11 @@ SERVER_PREFIX: Final = "server "  # name prefix for a server's client groups
 SEGMENTS_TO_THIN: Final = 16  # segments per buffer with `full: thin`; only sealed ones can be thinned
 
 
-class StreamIdentity(msgspec.Struct, frozen=True):
-    """The name of a stream, with its consumer and its rule's topic or table, if any."""
-
-    name: str
-    taker: str
-    topic: str
-
-
 class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     """A journal stream in each lane with its single consumer: an uplink or a server's client group.
 
-    `name` is the stream name; the backlog is preserved as long as it does not change. `taker` is the uplink's
-    name, or the group's `consumer_name`.
+    `name` is the stream name; a running gateway replaces the `consumer` in it with a stored key. `taker`
+    is the uplink's name, or the group's `consumer_name`.
     """
 
     name: str
@@ -50,10 +42,30 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     events: EventRule | None = None  # set for a feature's event rule
 
     @property
-    def identity(self) -> StreamIdentity:
-        """The parts of the stream's name."""
-        target = "" if self.rule is None else self.rule.model.topic or self.rule.model.table
-        return StreamIdentity(self.name, self.taker, target)
+    def consumer(self) -> str:
+        """The name of the uplink, or that of the server with `SERVER_PREFIX`."""
+        return " ".join(self.taker.split(" ")[:2])
+
+    @property
+    def identity(self) -> str | None:
+        """The identity on its consumer. None for a feature's stream whose name omits the uplink."""
+        prefix = f"{self.consumer} "
+        return self.name.removeprefix(prefix) if self.name.startswith(prefix) else None
+
+    @property
+    def selection(self) -> str:
+        """The `match` and `where` of a publish rule, as text."""
+        if self.rule is None:
+            return ""
+        model = self.rule.model
+        return model.default_identity.removeprefix(f"{model.topic or model.table} ")
+
+    def on_uplink(self, uplink: str) -> Subscription:
+        """Return the subscription of a rule after its uplink was renamed."""
+        replace, rule, events = msgspec.structs.replace, self.rule, self.events
+        if events is not None:
+            events = replace(events, uplink=uplink, stream=uplink + events.stream.removeprefix(self.taker))
+        return replace(self, taker=uplink, rule=rule and replace(rule, uplink=uplink), events=events)
 
     def select(self, layouts: IndexedLayouts) -> Iterable[tuple[Layout, Sequence[int]]]:
         """Return the layouts with subscribed columns, in order, together with those columns."""
@@ -73,10 +85,8 @@ def subscriptions_of(site: Site) -> Iterator[Subscription]:
 
 
 def stream_name(rule: PublishRule) -> str:
-    """Return a rule's stream name in the journal, derived from its uplink, topic, `match` and `where`."""
-    model = rule.model
-    filters = "".join(f" {name}={','.join(patterns)}" for name, patterns in sorted(model.where.items()))
-    return f"{rule.uplink} {model.topic or model.table} {','.join(model.match)}{filters}"
+    """Return a rule's stream name in one configuration. `Deliveries.stream_of` gives that in the journal."""
+    return f"{rule.uplink} {rule.model.identity}"
 
 
 def batching_uplinks(site: Site) -> set[str]:

@@ -56,13 +56,18 @@ class SplitPlan:
         return (topic for plan in self._plans for topic in plan.topics())
 
 
-def compile_rule(rule: RuleSpec, layout: Layout, *, gateway: str, site: str) -> Plan | None:
-    """Return the plan, or None if no point of the layout matches. Raises `RuleError` with all problems."""
+def compile_rule(
+    rule: RuleSpec, layout: Layout, *, gateway: str, site: str, columns: tuple[int, ...] | None = None
+) -> Plan | None:
+    """Return the plan, or None if no point of the layout matches. Raises `RuleError` with all problems.
+
+    `columns` replaces the rule's selection.
+    """
     attributes = attribute_names(layout)
     problems = check_rule(rule, attributes=attributes)
     if problems:
         raise RuleError(problems)
-    columns = select(layout, Match(rule.match, rule.where))
+    columns = columns or select(layout, Match(rule.match, rule.where))
     if columns == ():
         return None
     selected = tuple(range(len(layout))) if columns is None else columns

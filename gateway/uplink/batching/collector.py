@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, Generic, TypeVar
 
 import msgspec
 
 from gateway.config.site import PublishRule
-from gateway.core.batch import Cause
+from gateway.core.batch import Batch, Cause
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import Routes, UplinkFeed
@@ -39,12 +39,14 @@ class Collector(Generic[T]):
         self._sink: Final = sink
         self._undeliverable: Final = undeliverable
         self._encoding = _Encoding({}, lambda _stream, _layout: ())
+        self._rename: Callable[[Batch], Batch] = lambda batch: batch
         self._batch_encoding = self._encoding  # of the current batch; differs from a reload until `refresh`
 
     def connect(self, feed: UplinkFeed) -> None:
         """Use the outboxes and rules of a new configuration."""
         rules = {stream.name: feed.successors.get(stream.name, rule) for stream, rule in feed.streams}
         self._encoding = _Encoding(rules, feed.routes)
+        self._rename = feed.rename
         self._sink.configure(feed)
         self.queue.connect(feed.lanes)
 
@@ -60,7 +62,8 @@ class Collector(Generic[T]):
         outdated = {
             origin
             for origin in pending.origins()
-            if isinstance(origin, Entry) and self._is_outdated(origin, previous)
+            if isinstance(origin, Entry)
+            and (self._apply_names(origin) or self._is_outdated(origin, previous))
         }
         if not outdated:
             return False
@@ -89,6 +92,12 @@ class Collector(Generic[T]):
             values += len(entry.batch.values) or 1
             self._add(entry, pending)
         return True
+
+    def _apply_names(self, entry: Entry) -> bool:
+        """Give a record the names under which it is sent now, and return whether they have changed."""
+        before, entry.batch = entry.batch.layout, self._rename(entry.batch)
+        now = entry.batch.layout
+        return now is not before and (now.device, now.index) != (before.device, before.index)
 
     def _is_outdated(self, entry: Entry, previous: _Encoding) -> bool:
         """Compare the inputs of `Sink.encode`, because calling it may change the sink's state."""

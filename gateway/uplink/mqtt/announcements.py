@@ -27,11 +27,15 @@ class DiscoveryConsumer(msgspec.Struct, frozen=True):
 class Announcements:
     """The current discovery messages, and those that still have to be published."""
 
-    def __init__(self, on_birth: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self, on_birth: Callable[[], None] = lambda: None, is_on_probation: Callable[[], bool] = lambda: False
+    ) -> None:
         """`on_birth()` is called when a consumer has restarted and so lost all values
-        that are not retained.
+        that are not retained. Nothing is cleared while `is_on_probation()`.
         """
         self._on_birth = on_birth
+        self._is_on_probation = is_on_probation
+        self._postponed: dict[str, bytes] = {}  # topics to clear after the probation
         self._current: Mapping[str, bytes] = {}
         self._due: dict[str, bytes] = {}  # an empty payload clears a topic
         self._audience: DiscoveryConsumer | None = None
@@ -71,15 +75,20 @@ class Announcements:
         if not _covers(self._audience.own, topic):
             return False
         is_old = message.retain and message.payload and topic not in self._current
-        if is_old and len(self._due) < len(self._current) + REMOVED_MAX:
+        if is_old and len(self._due) + len(self._postponed) < len(self._current) + REMOVED_MAX:
             self._due[topic] = b""
         return True
 
     def publish_pending(self, publish: Callable[..., bool]) -> bool:
         """Publish pending announcements until `publish` declines. Return whether all were published."""
+        if self._postponed and not self._is_on_probation():
+            self._due |= {topic: b"" for topic in self._postponed if topic not in self._current}
+            self._postponed.clear()
         while self._due:
             topic = next(iter(self._due))
-            if not publish(topic.encode(), self._due[topic], qos=1, retain=True, token=None):
+            if not self._due[topic] and self._is_on_probation():
+                self._postponed[topic] = b""
+            elif not publish(topic.encode(), self._due[topic], qos=1, retain=True, token=None):
                 return False
             del self._due[topic]
         return True

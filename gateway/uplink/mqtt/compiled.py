@@ -22,6 +22,7 @@ from gateway.uplink.mqtt.config import MqttUplink as Model
 from gateway.uplink.mqtt.credentials import load_credentials
 from gateway.uplink.mqtt.home_assistant import build_discovery
 from gateway.uplink.mqtt.presets import PRESETS
+from gateway.uplink.mqtt.retained import RetainedTopics
 from gateway.uplink.mqtt.uplink import MqttUplink
 from gateway.uplink.rate_limiter import RateLimiter
 
@@ -93,6 +94,8 @@ class CompiledMqtt:
             if access.sas_key is None
             else (sas.LIFETIME_S - sas.RENEW_BEFORE_S) * 1_000_000_000,
             refused=ports.refused,
+            retained=RetainedTopics(name, ports),
+            is_on_probation=ports.is_on_probation,
             caught_up=ports.caught_up,
             tell_again=ports.tell_again,
             announcing=lambda feed: build_discovery(feed.site, feed.layouts, name),

@@ -15,7 +15,8 @@ from gateway.uplink.mqtt.hangups import BY_PEER, REJECTED_AFTER
 class DocumentMessage:
     """A document to publish. The object also serves as the message's token in the session."""
 
-    def __init__(self, topic: bytes, payload: bytes) -> None:
+    def __init__(self, topic: bytes, payload: bytes, *, retain: bool = False) -> None:
+        self.retain: Final = retain
         self.topic: Final = topic
         self.payload: Final = payload
         self.done: Final[asyncio.Future[str | None]] = asyncio.get_running_loop().create_future()
@@ -42,9 +43,9 @@ class DocumentMessages:
         self._suspect: tuple[bytes, bytes] | None = None  # topic and payload in flight at the last disconnect
         self._disconnects = 0  # consecutive disconnects with that message in flight
 
-    def add(self, topic: bytes, payload: bytes) -> DocumentMessage:
+    def add(self, topic: bytes, payload: bytes, *, retain: bool = False) -> DocumentMessage:
         """Queue a document for publishing and return its message."""
-        message = DocumentMessage(topic, payload)
+        message = DocumentMessage(topic, payload, retain=retain)
         self._waiting.append(message)
         return message
 
@@ -53,7 +54,7 @@ class DocumentMessages:
         while self._waiting:
             message = self._waiting[0]
             if not message.done.done() and not publish(
-                message.topic, message.payload, qos=1, retain=False, token=message
+                message.topic, message.payload, qos=1, retain=message.retain, token=message
             ):
                 return False
             self._waiting.popleft()

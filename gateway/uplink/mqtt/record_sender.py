@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Sequence
-from itertools import takewhile
+from itertools import groupby, takewhile
 from typing import Final
 
 import msgspec
@@ -17,6 +17,7 @@ from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry, Position
 from gateway.pipeline.flow.rejected import RejectedStore, Rejection
 from gateway.pipeline.flow.uplink import Route, Routes
+from gateway.uplink.mqtt.retained import RetainedTopics
 from gateway.uplink.undeliverable import UndeliverableRecords, drop_unrouted
 
 OVERHEAD_BYTES: Final = 10  # overhead per message, in addition to topic and payload
@@ -53,7 +54,9 @@ class RecordSender:
         feed: DeliveryQueue,
         set_aside: UndeliverableRecords,
         store: RejectedStore | None,
+        retained: RetainedTopics | None = None,
     ) -> None:
+        self._retained: Final = retained
         self.routes: Routes = _no_routes
         self.qos_min = 0  # 1 during the search for the cause of hang-ups, which needs acknowledgements
         self.refused_topics: Final[Collection[bytes]] = () if store is None else store.topics
@@ -86,7 +89,7 @@ class RecordSender:
     def enqueue(self, entries: Sequence[Entry]) -> None:
         """Encode records and queue their messages ahead of any partly sent record.
 
-        A record that no longer matches any rule is dropped at once.
+        A record without a route is dropped at once.
         """
         blocks: list[_Block] = []
         for entry in entries:
@@ -94,7 +97,7 @@ class RecordSender:
             is_past = entry.is_historical or batch.cause is Cause.HISTORY
             try:
                 routes = self.routes(entry.stream, batch.layout)
-                if not routes or routes[0].unselected:  # spares most records the call
+                if not routes:  # spares most records the call
                     drop_unrouted(entry, routes)
                 for route in routes:
                     if messages := route.messages(batch, historical=is_past):
@@ -126,6 +129,10 @@ class RecordSender:
         store = self._store if self.refused_topics else None
         if store is not None:
             waiting = list(takewhile(lambda message: not store.holds(message[0]), waiting))
+        if retain and waiting and self._retained is not None and entry.position <= self._retained.since:
+            is_current = self._retained.is_current  # a backlog must not bring back a topic that is cleared
+            retain, same = next(groupby(waiting, lambda message: is_current(message[0])))
+            waiting = list(same)
         if retain and route.live_first and (entry.is_historical or self._feed.is_behind):
             waiting = waiting[:1]
             retain = self._is_newest(waiting[0][0], entry)

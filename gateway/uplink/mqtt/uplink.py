@@ -39,6 +39,7 @@ from gateway.uplink.mqtt.flow import CHECK_INTERVAL_NS, FlowControl
 from gateway.uplink.mqtt.message_sender import GATHER_NS, REPLIES, REPLIES_MAX, MessageSender
 from gateway.uplink.mqtt.record_sender import RecordSender
 from gateway.uplink.mqtt.rejections import InternalRetry, RejectionHandler
+from gateway.uplink.mqtt.retained import RetainedTopics
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.mqtt.value_sender import ValueSender
 from gateway.uplink.rate_limiter import RateLimiter
@@ -85,6 +86,8 @@ class MqttUplink:
         password_ends_ns: int | None = None,
         announcing: Announcing = _nothing_announced,
         refused: RejectedStore | None = None,
+        retained: RetainedTopics | None = None,
+        is_on_probation: Callable[[], bool] = lambda: False,
     ) -> None:
         """Initialise the uplink.
 
@@ -108,11 +111,12 @@ class MqttUplink:
         self._on_command = on_command
         self._password = password
         self._password_ends_ns = password_ends_ns
-        self._announcements: Final = Announcements(tell_again)
+        self._announcements: Final = Announcements(tell_again, is_on_probation)
+        self._retained: Final = retained
         self._announcing: Final = announcing
         self._subscriptions: Final = Subscriptions(name, session, filters_max)
         self._feed: Final = DeliveryQueue()
-        self._records: Final = RecordSender(session, self._feed, self._undeliverable, refused)
+        self._records: Final = RecordSender(session, self._feed, self._undeliverable, refused, retained)
         self._store: Final = refused
         self._rejections: Final = RejectionHandler(
             name,
@@ -165,6 +169,8 @@ class MqttUplink:
 
     def connect(self, feed: UplinkFeed) -> None:
         """Attach the feed's outboxes and routes, and update the discovery messages."""
+        if self._retained is not None:
+            self._retained.set_feed(feed)
         self.connect_outboxes(feed.lanes, feed.routes)
         self.announce(*self._announcing(feed))
 
@@ -292,6 +298,13 @@ class MqttUplink:
             raise LinkError(self._monitor.refusal or "not connected to the broker")
         message = self._documents.add(topic, payload)
         self.wake()
+        return await message.done
+
+    async def _clear_retained(self, topic: bytes) -> str | None:
+        if not self._is_connected or self.session.waiting:  # a retransmission could retain the topic again
+            raise LinkError("not ready to clear a topic")
+        message = self._documents.add(topic, b"", retain=True)
+        self.flush_soon()
         return await message.done
 
     # Callbacks of the `Owner` protocol
@@ -463,6 +476,8 @@ class MqttUplink:
         """Send the status, replies and announcements that are due, then retransmissions and values."""
         if not self._is_connected:
             return
+        if self._retained is not None and self._retained.is_due and not self.session.waiting:
+            self._retained.start(self._clear_retained)
         now_ns = self._clock.monotonic_ns()
         if self._subscriptions.deferred:
             self._send_then_probe(now_ns)

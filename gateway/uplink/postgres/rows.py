@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -11,6 +11,7 @@ from gateway.config.publish import Publish
 from gateway.config.site import PublishRule
 from gateway.core.batch import Batch, Kind
 from gateway.core.point import Layout
+from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.plan.subscriptions import rule_subscription, stream_name
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.uplink.batching.sink import Record, Row
@@ -20,6 +21,8 @@ from gateway.uplink.postgres.stamps import Stamp
 from gateway.uplink.postgres.wide_rows import WideRow, wide_rows
 
 ALARMS_TARGET: Final = b"alarms"
+# A row's units by tag are in its context, where the previous release ignores them. No column has this name.
+_UNITS: Final = ""
 
 
 class AlarmChange(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -33,6 +36,11 @@ class AlarmChange(msgspec.Struct, forbid_unknown_fields=True, gc=False):
 RowData: TypeAlias = Samples | WideRow | AlarmChange
 
 
+class _Selection(NamedTuple):
+    columns: Sequence[int]
+    units: dict[str, str]  # of the tags that have one, by their name in the table
+
+
 class RowCodec:
     """The rows of one gateway. The target of a row is `samples/DEVICE`, `alarms`, or the user's table."""
 
@@ -40,8 +48,8 @@ class RowCodec:
         self._identity: Final = {"site": site, "gateway": gateway}
         self._encoders: Final[dict[tuple[str, Layout], SampleEncoder]] = {}
         self._wide_rules: dict[str, Publish] = {}  # the current ones, by stream
-        self._selected: Final[dict[tuple[str, Layout], Sequence[int]]] = {}  # columns, by stream and layout
-        self._current_tags: dict[bytes, set[str]] = {}  # by table: the names that the current rules write
+        self._selected: Final[dict[tuple[str, Layout], _Selection]] = {}  # by stream and layout
+        self._current_units: dict[tuple[bytes, str], dict[str, str]] = {}  # see `_units_by_table`
 
     def configure(self, rules: Iterable[PublishRule], layouts: Sequence[Layout]) -> None:
         """Set the uplink's current rules and layouts. Earlier ones may still follow from the backlog."""
@@ -49,14 +57,26 @@ class RowCodec:
         self._selected.clear()
         wide_rules = [rule for rule in rules if rule.model.table]
         self._wide_rules = {stream_name(rule): rule.model for rule in wide_rules}
-        self._current_tags = _tags_by_table(wide_rules, layouts) if wide_rules else {}
+        self._current_units = _units_by_table(wide_rules, layouts) if wide_rules else {}
 
     def is_outdated(self, table: bytes, row: WideRow) -> bool:
         """Return whether the row's rule or one of its tags is no longer configured.
 
         It is evaluated for each attempt, because a reload can remove a tag of a row that is already encoded.
         """
-        return row.is_orphan or not self._current_tags.get(table, set()).issuperset(row.values)
+        return row.is_orphan or not row.values.keys() <= self._current_units.get((table, ""), {}).keys()
+
+    def unit_conflict(self, table: bytes, row: WideRow) -> str:
+        """Describe a value whose column now holds another unit, or return an empty string."""
+        recorded, units = row.context.get(_UNITS, {}), self._current_units
+        current = units.get((table, row.context.get("device", ""))) or units.get((table, ""), {})
+        for tag, unit in () if recorded.items() <= current.items() else recorded.items():
+            if row.values.get(tag) is not None and current.get(tag, "") not in {"", unit}:
+                return (
+                    f"{tag} was recorded in {unit}, but its column holds {current[tag]}: restore the unit,"
+                    " or run `gateway uplinks resend --to` another table or `gateway uplinks discard`"
+                )
+        return ""
 
     def encode(self, record: Record) -> list[Row[RowData]]:
         """Return the rows of a record."""
@@ -119,29 +139,46 @@ class RowCodec:
         if batch.kind is Kind.SNAPSHOT:  # it repeats an earlier scan
             return []
         stream = stream_name(rule)
-        if (selected := self._selected.get((stream, batch.layout))) is None:
-            selected = self._selected[stream, batch.layout] = rule_subscription(rule).columns(batch.layout)
         current = self._wide_rules.get(stream)
-        model = current or rule.model
-        rows = wide_rows(model, batch, selected, **self._identity)
-        for row in rows:
+        model, layout = current or rule.model, batch.layout
+        if (selected := self._selected.get((stream, layout))) is None:
+            columns = rule_subscription(rule).columns(layout)
+            units = _units(model, layout, {*columns_of(batch), *columns})
+            selected = _Selection(columns, {tag: unit for tag, unit in units.items() if unit})
+            self._selected[stream, layout] = selected
+        rows = []
+        for row in wide_rows(model, batch, selected.columns, **self._identity):
             row.is_orphan = current is None
-        return [_json_row(model.table.encode(), row) for row in rows]
+            rows.append(_json_row(model.table.encode(), row))
+            if selected.units:  # added last, because they are not sent
+                row.context[_UNITS] = selected.units
+        return rows
 
     def _sample_row(self, target: bytes, sample: Sample) -> Row[RowData]:
         samples = Samples.of(sample, **self._identity)
         return Row(target, samples, samples.size_bytes)
 
 
-def _tags_by_table(rules: Iterable[PublishRule], layouts: Sequence[Layout]) -> dict[bytes, set[str]]:
+def _units_by_table(
+    rules: Iterable[PublishRule], layouts: Sequence[Layout]
+) -> dict[tuple[bytes, str], dict[str, str]]:
+    """Return the unit of each name that the rules write, by table and device. "" stands for any device."""
     indexed = IndexedLayouts.of(layouts)
-    tags: dict[bytes, set[str]] = {}
+    tables: dict[tuple[bytes, str], dict[str, str]] = {}
+    shared: dict[tuple[tuple[str, str], ...], dict[str, str]] = {}  # most devices have equal units
     for rule in rules:
-        names = tags.setdefault(rule.model.table.encode(), set())
+        table = rule.model.table.encode()
+        common = tables.setdefault((table, ""), {})
         for layout, columns in rule_subscription(rule).select(indexed):
-            points = layout.declared_points
-            names.update([storable(rule.model.metric_name(points[column].tag)) for column in columns])
-    return tags
+            units = tables.get((table, layout.device), {}) | _units(rule.model, layout, columns)
+            tables[table, layout.device] = shared.setdefault(tuple(units.items()), units)
+            common |= {tag: unit if common.get(tag, unit) == unit else "" for tag, unit in units.items()}
+    return tables
+
+
+def _units(rule: Publish, layout: Layout, columns: Iterable[int]) -> dict[str, str]:
+    points = layout.declared_points
+    return {storable(rule.metric_name(points[column].tag)): points[column].unit for column in columns}
 
 
 def _json_row(target: bytes, data: WideRow | AlarmChange) -> Row[RowData]:

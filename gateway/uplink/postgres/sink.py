@@ -75,6 +75,7 @@ class PostgresSink(Sink[RowData]):
             epoch=self._running_epoch(),
             run_id=self._run_id,
             is_outdated=self._codec.is_outdated,
+            unit_conflict=self._codec.unit_conflict,
             **self._identity,
         )
 

@@ -28,8 +28,10 @@ class Writer:
         epoch: int,
         run_id: int,
         is_outdated: Callable[[bytes, WideRow], bool],
+        unit_conflict: Callable[[bytes, WideRow], str],
     ) -> None:
-        """`epoch` and `run_id` are those of the running gateway. See `RowCodec` for `is_outdated`."""
+        """`epoch` and `run_id` are those of the running gateway. See `RowCodec` for the callbacks."""
+        self._unit_conflict: Final = unit_conflict
         self._is_outdated: Final = is_outdated
         self._run: Final = (epoch, run_id)
         self._database: Final = database
@@ -125,6 +127,9 @@ class Writer:
         refusals: list[Refusal[RowData]] = []
         fitting = []
         for index, row in rows.items():
+            if conflict := self._unit_conflict(name, row):
+                refusals.append(Refusal(index, conflict))
+                continue
             try:
                 if self._is_outdated(name, row):
                     table.columns_for(row.values, is_outdated=True)

@@ -80,9 +80,8 @@ class CompiledSparkplug:
             return rotating_opener
 
         opener = RereadingOpener(access, make_opener, ports.run_in_thread)
-        number = BdSeqCounter(
-            ports.state / STATE_SUBDIR / name, filesystem=ports.filesystem, run_in_thread=ports.run_in_thread
-        )
+        path = ports.state / STATE_SUBDIR / (ports.key or name)
+        number = BdSeqCounter(path, filesystem=ports.filesystem, run_in_thread=ports.run_in_thread)
         commands = MetricCommands(name, commands=ports.commands, launch=ports.launch)
         plant = GatewayPlant(ports, commands.node_metrics)
 
@@ -108,7 +107,7 @@ class CompiledSparkplug:
             plant=plant,
             counts=ports.counts,
             store=DeadDeviceStore(
-                ports.state / STATE_SUBDIR / name,
+                path,
                 filesystem=ports.filesystem,
                 run_in_thread=ports.run_in_thread,
                 launch=ports.launch,
@@ -127,7 +126,7 @@ class CompiledSparkplug:
             changed=changed,
             needs_echo=model.echo is True,
             echo_history=EchoHistory(
-                ports.state / STATE_SUBDIR / name,
+                path,
                 filesystem=ports.filesystem,
                 run_in_thread=ports.run_in_thread,
                 launch=ports.launch,

@@ -18,6 +18,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Entry as DiskRecord
 from gateway.pipeline.flow.outbox import Position
+from gateway.pipeline.flow.renamed_layout import as_recorded
 from gateway.pipeline.journal.codec import (
     LAYOUT_ID_BYTES,
     Layouts,
@@ -146,7 +147,9 @@ def encode_records(records: Mapping[Key, Batch]) -> bytes:
     numbers: dict[Layout, int] = {}
     rows = []
     for (position, stream), batch in records.items():
-        layout_id = numbers.setdefault(batch.layout, len(numbers)).to_bytes(LAYOUT_ID_BYTES, "little")
+        layout_id = numbers.setdefault(as_recorded(batch).layout, len(numbers)).to_bytes(
+            LAYOUT_ID_BYTES, "little"
+        )
         rows.append((position, stream, batch.time_ns(), encode_batch(batch, layout_id)))
     return msgspec.msgpack.encode(_SavedRecords([layout_content(layout) for layout in numbers], rows))
 

@@ -45,6 +45,16 @@ class DeferredBatches:
         self._released: OrderedSet[str] = OrderedSet()  # devices whose records may be sent
         self.version = 0  # changes whenever the records do
         self.sent_bytes = 0
+        self.rename: Callable[[Batch], Batch] = lambda batch: batch  # see `UplinkFeed.rename`
+
+    def set_renaming(self, rename: Callable[[Batch], Batch]) -> None:
+        """Apply the names of a new configuration, in which a record may wait for another device."""
+        self.rename, waiting, self._waiting = rename, self._waiting, {}
+        for device, keys in waiting.items():
+            for key in keys:
+                self._queue(key, self._records[key])
+                if (now := self._records[key].layout.device) != device:
+                    self._released.add(now)
 
     def level(self) -> Level:
         """Return how many records wait."""
@@ -117,7 +127,7 @@ class DeferredBatches:
             self._queue((position, stream), batch)
 
     def _queue(self, key: Key, batch: Batch) -> None:
-        self._records[key] = batch
+        batch = self._records[key] = self.rename(batch)
         self._waiting.setdefault(batch.layout.device, {})[key] = None
 
     def on_saved(self, keys: Iterable[Key]) -> None:

@@ -79,11 +79,13 @@ class RecordEncoder:
 
     def _encode(self, entry: Entry, rejected: RejectedRecords | None) -> None:
         """Queue, defer or store a record. `rejected` may be None if the store is empty."""
+        is_past = rejected is not None and rejected.owns(entry)
+        if is_past:
+            entry.batch = self._publisher.deferred.rename(entry.batch)
         rows = self._publisher.undefined_rows(entry.batch)
         if rows and len(rows) == len(entry.batch.values):
             self._set_aside(entry, entry.batch, is_whole=True)
             return
-        is_past = rejected is not None and rejected.owns(entry)
         if (rejected is not None or self._publisher.forbidden) and self._withhold(entry, is_past=is_past):
             return
         if self._publisher.dead and self._publisher.defer(entry):

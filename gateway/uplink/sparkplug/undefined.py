@@ -15,6 +15,7 @@ from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.outbox_entry import EntrySource
 from gateway.pipeline.flow.rejected import Rejection
+from gateway.pipeline.flow.renamed_layout import as_recorded
 
 _NAMED_TAGS: Final = 3  # tags that a reason lists by name
 
@@ -33,17 +34,24 @@ def undefined_values(node: EdgeNode, batch: Batch) -> UndefinedValues:
     The store retries each topic separately. The topic therefore ends with the first missing tag, so that the
     values of a restored tag do not queue behind those of a tag that is still missing.
     """
-    device, part = batch.layout.device, _compact(batch)
+    device, part = batch.layout.device, _compact(as_recorded(batch))
     topic = node.address.topic(MessageType.DDATA, device)
     if not node.data_topic(device):
         reason = f"no rule of this uplink publishes the device {device}: restore it, or discard its values"
         return UndefinedValues(part, topic.encode(), Rejection(reason))
-    points = part.layout.points
-    names = ", ".join(f"{point.name} ({point.type.name.lower()})" for point in points[:_NAMED_TAGS])
+    points = [batch.layout.points[column] for column in sorted(set(columns_of(batch)))]
+    names = ", ".join(map(_describe, points[:_NAMED_TAGS]))
     if len(points) > _NAMED_TAGS:
         names += f" and {len(points) - _NAMED_TAGS} more"
-    reason = f"no rule of this uplink publishes {names}: restore the name and type, or discard the values"
+    reason = (
+        f"no rule of this uplink publishes {names}: restore the name, type and unit, or discard the values"
+    )
     return UndefinedValues(part, f"{topic}/{points[0].tag}".encode(), Rejection(reason))
+
+
+def _describe(point: Point) -> str:
+    unit = point.unit and f", {point.unit}"
+    return f"{point.name} ({point.type.name.lower()}{unit})"
 
 
 def _compact(part: Batch) -> Batch:
@@ -51,7 +59,7 @@ def _compact(part: Batch) -> Batch:
     old = part.layout
     numbers = {column: number for number, column in enumerate(sorted(set(columns_of(part))))}
     points = [
-        Point(device=old.device, tag=point.tag, type=point.type)
+        Point(device=old.device, tag=point.tag, type=point.type, unit=point.unit)
         for point in map(old.points.__getitem__, numbers)
     ]
     return msgspec.structs.replace(

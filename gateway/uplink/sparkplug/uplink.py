@@ -169,6 +169,7 @@ class SparkplugUplink:
     def connect(self, feed: UplinkFeed) -> None:
         """Attach the feed's outboxes, and define the node's metrics from its rules."""
         self._changed(feed)
+        self._publisher.deferred.set_renaming(feed.rename)
         self.connect_outboxes(feed.lanes, metrics_of(feed.streams), names_of(feed.streams))
 
     def connect_outboxes(

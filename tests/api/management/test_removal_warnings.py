@@ -5,16 +5,11 @@ from __future__ import annotations
 import asyncio
 import json
 
-import pytest
-
 from gateway.aio.clock import SystemClock
 from gateway.api.ports import Configuration
 from gateway.config.load import load
 from gateway.core.alarms import Alarms
-from gateway.core.removal import Removal
-from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.removal_warnings import removal_warnings
 from gateway.runtime.runtime import Gateway
 from tests.dead_port import dead_port
 from tests.timeouts import scaled_timeout
@@ -99,33 +94,3 @@ def test_a_feature_that_cannot_check_is_reported(tmp_path):
     warnings = run(tmp_path, SITE, lambda config, _: side_effects(config, SITE.replace("heat", "t")))
     assert warnings[0].startswith("Cannot check how this change affects dashboards: ")
     assert "p/oven/heat" in warnings[1]
-
-
-MANY = SITE.replace(
-    "{heat:", "{" + "".join(f'x{n}: {{at: "hr:{n + 1}", type: int16}}, ' for n in range(11)) + "heat:"
-)
-
-
-@pytest.mark.parametrize(
-    ("text", "old", "new", "topics"),
-    [
-        (SITE, "heat", "t", "p/oven/heat"),
-        (SITE, "p/{", "q/{", "p/fan/speed, p/oven/heat"),
-        (SITE, "retain: true", "retain: false", "p/fan/speed, p/oven/heat"),
-        (SITE, "cloud", "hub", ""),
-        (SITE.replace("retain: true", "retain: false"), "heat", "t", ""),
-        (SITE.replace("/{tag}", ""), "heat", "t", ""),
-        (SITE.replace("/{tag}", ""), "oven", "kiln", "p/oven"),
-        (MANY, "oven", "kiln", "p/oven/x7 and 2 more"),
-    ],
-    ids=["tag", "topic", "retain off", "uplink", "not retained", "shared topic", "device", "many"],
-)
-def test_retained_topics(text, old, new, topics, tmp_path):
-    def compiled(source):
-        (tmp_path / "gateway.yaml").write_text(source)
-        return compile_site(load(tmp_path, kinds()))
-
-    removal = Removal(devices=frozenset({old} & {"heat", "oven"}))
-    warnings = list(removal_warnings(compiled(text), compiled(text.replace(old, new)), removal))
-    assert len(warnings) == bool(topics)
-    assert all(f" {topics}. After" in warning for warning in warnings)

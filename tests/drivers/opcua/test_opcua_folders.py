@@ -7,7 +7,7 @@ import pytest
 
 from drivers.opcua.wire.values import NodeId, QualifiedName
 from gateway.config.load import ConfigErrors
-from gateway.pipeline.plan.removal_warnings import _retained_topics
+from gateway.uplink.mqtt.retained import retained_topics
 from tests.drivers.opcua.served import ServedSite, point
 
 OBJECTS, ORGANIZES, INVERSE = NodeId(0, 85), NodeId(0, 35), 1
@@ -65,4 +65,5 @@ def test_the_manual_shows_the_real_paths_and_topics(tmp_path):
     assert len(rows) == 2
     for _, path, node in rows:
         assert targets(site, path) == [point(node)]
-    assert _retained_topics(site.compiled) == {"uns": {topic.encode() for topic, _, _ in rows}}
+    topics = retained_topics(site.compiled.site, site.compiled.shown, "uns")
+    assert topics == {topic.encode() for topic, _, _ in rows}

@@ -98,7 +98,12 @@ class Site(Machine):
 
     async def lose_backlog(self, more=""):
         await self.begin(SITE.replace("\nlinks:", f"\n{more}links:"))
-        await self.change(MOVED.replace("\nlinks:", f"\n{more}links:"))
+        await self.outlast_buffer()
+
+    async def outlast_buffer(self):
+        for _day in range(10):
+            self.clock.boot_ns -= 86_400 * 10**9
+            await asyncio.sleep(2)
         await self.connect()
 
 
@@ -157,9 +162,9 @@ def test_a_loss_is_logged_once_and_warns_until_it_is_acknowledged(play):
         await site.lose_backlog()
         losses = await site.losses()
         assert losses == (await site.account())["dropped_by"]
-        assert losses["not_configured"] >= 5
+        assert losses["too_old"] >= 5
         assert sum(record.msg == "records dropped" for record in site.logs) == 1
-        assert b'reason="not_configured"' in (await site.request("GET", "/metrics")).body
+        assert b'reason="too_old"' in (await site.request("GET", "/metrics")).body
         await site.restart()
         assert await site.losses() == losses
         health = await site.get("/healthz")
@@ -177,10 +182,9 @@ def test_a_loss_is_logged_once_and_warns_until_it_is_acknowledged(play):
 def test_a_full_disk_delays_saving_a_loss(play):
     async def story(site):
         await site.begin(SITE)
-        await site.change(MOVED)
         await asyncio.sleep(2)
         site.disk.fill()
-        await site.connect()
+        await site.outlast_buffer()
         losses = await site.losses()
         site.disk.free()
         await site.restart()
@@ -211,10 +215,9 @@ def test_an_acknowledgement_on_a_full_disk_lasts_once_it_is_audited(play, tmp_pa
 def test_a_loss_that_was_never_saved_raises_the_alarm_until_it_is_acknowledged(play):
     async def story(site):
         await site.begin(SITE)
-        await site.change(MOVED)
         await asyncio.sleep(2)
         site.disk.fill()
-        await site.connect()
+        await site.outlast_buffer()
         await site.restart()
         site.disk.free()
         await site.restart()

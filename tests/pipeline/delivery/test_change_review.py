@@ -44,7 +44,7 @@ async def until(condition) -> None:
         [("vendor B v", REMOVED, None), ("vendor B v, plant C t", f"{REDIRECTED} plant at", "plant")],
         [("old A t, plant B v", "", "old"), ("plant A t", "", "plant")],
         [("old A t, plant B v", "", "old"), ("plant B v", REMOVED, None)],
-        [("old A t, plant B t", f"{REDIRECTED} plant at B", "plant")],
+        [("old A t, plant B t", "", "old")],
     ],
     ids=lambda steps: " then ".join(step[0] for step in steps),
 )

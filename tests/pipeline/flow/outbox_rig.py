@@ -9,7 +9,7 @@ from typing import Any
 from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.point import Priority
-from gateway.pipeline.delivery.deliveries import SpoolCursor, safe_position
+from gateway.pipeline.delivery.spool_cursor import SpoolCursor, safe_position
 from gateway.pipeline.flow.outbox import Entry, Outbox, Position, Replay
 from gateway.pipeline.flow.spool import Spool
 from gateway.pipeline.journal.cursor import Cursor

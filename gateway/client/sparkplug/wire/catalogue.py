@@ -106,7 +106,7 @@ class Catalogue:
         return encoded
 
     def undefined_rows(self, batch: Batch) -> list[int]:
-        """Return the rows that `data` omits, because no metric has their name and type."""
+        """Return the rows that `data` omits, because no metric has their name, type and unit."""
         layout = batch.layout
         columns = range(len(batch.values)) if batch.columns is None else batch.columns
         encoder = self._columns.get(layout)
@@ -115,10 +115,12 @@ class Catalogue:
         return [row for row, column in enumerate(columns) if self._alias_of(layout, column) is None]
 
     def _alias_of(self, layout: Layout, column: int) -> int | None:
-        """Return the alias of the metric with a point's name and type, or None."""
+        """Return the alias of the metric with a point's name, type and unit (if it has one), or None."""
         point = layout.points[column]
         entry = self._points.get(layout.device, {}).get(point.tag)
-        return entry[0] if entry is not None and entry[1].type is point.type else None
+        if entry is None or entry[1].type is not point.type or point.unit not in {"", entry[1].unit}:
+            return None
+        return entry[0]
 
     def datatype(self, point: Point) -> DataType:
         """Return the datatype of a point's metric."""
@@ -164,7 +166,7 @@ class Catalogue:
     def _encoder_for(self, layout: Layout) -> MetricColumns:
         """Return the encoder for a layout.
 
-        For old layouts from the journal, it encodes the points that are still metrics of the same type.
+        For old layouts from the journal, it encodes the points that still have a metric.
         """
         columns = self._columns.get(layout)
         if columns is None:

@@ -1,0 +1,161 @@
+"""Keeps waiting values from appearing under a name that now belongs to another tag.
+
+The journal has only names, so each change that finds a backlog stores what the changed devices were before.
+"""
+
+from __future__ import annotations
+
+import logging
+import zlib
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from gateway.aio.threads import Worker
+from gateway.config.outlines import outline_of
+from gateway.config.site import Site
+from gateway.core.batch import Batch
+from gateway.core.errors import StorageError
+from gateway.core.outline import Outline, Succession
+from gateway.core.point import Layout
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.record import Position
+from gateway.pipeline.flow.renamed_layout import as_recorded, renamed_layout
+
+_log = logging.getLogger("gateway.rules")
+
+_VERSION: Final = 1
+
+
+class _Period(msgspec.Struct, frozen=True):
+    """An earlier configuration, as its difference from the next one."""
+
+    until: Position  # of its last record
+    changed: Outline  # all links, and the devices that the next one changed or removed
+    added: list[str]  # the devices that the next one added
+
+
+class _Contents(msgspec.Struct, frozen=True):
+    version: int
+    config_version: str
+    outline: bytes  # compressed; decoded only if the configuration has changed while the gateway was stopped
+    periods: list[_Period]
+
+
+class EarlierTags:
+    """The configurations under which the waiting records were accepted."""
+
+    def __init__(self, file: AtomicFile, worker: Worker) -> None:
+        """Read the file. Blocks."""
+        self._file: Final = file
+        self._worker: Final = worker
+        self._site: Site | None = None
+        self._stored: _Contents | None = None  # until the first configuration is applied
+        self._successions: Final[dict[Position, Succession]] = {}
+        self._layouts: Final[dict[tuple[Position, Layout, bool], Layout]] = {}
+        self._has_failed = False
+        try:
+            self._stored = self._read()
+        except StorageError as error:
+            _log.error("cannot read which tags were renamed", extra={"reason": str(error)})
+        self._periods = [] if self._stored is None else self._stored.periods
+        self._is_used = self._stored is not None
+
+    def __bool__(self) -> bool:
+        return bool(self._periods)
+
+    def set_site(self, site: Site, end: Position, *, has_backlog: bool) -> None:
+        """Apply a configuration. The records up to `end` are those of earlier ones."""
+        before, stored = self._site, self._stored
+        self._site, self._stored = site, None
+        self._is_used |= bool(site.publish)
+        if stored is not None:
+            if stored.config_version == site.version:
+                return
+            outline = msgspec.msgpack.decode(zlib.decompress(stored.outline), type=Outline)
+            self._add_period(outline, outline_of(site), end)
+        elif before is not None and (has_backlog or self._periods):
+            links = _changed_links(outline_of(before, ()), outline_of(site, ()))
+            names = [
+                name
+                for name, device in {**site.devices, **before.devices}.items()
+                if before.devices.get(name) is not site.devices.get(name) or device.link in links
+            ]
+            self._add_period(outline_of(before, names), outline_of(site, names), end)
+        self._save()
+
+    def prune(self, has_records: Callable[[Position], bool]) -> bool:
+        """Forget the configurations without records, or retry a failed write. Return whether it did."""
+        periods = [period for period in self._periods if has_records(period.until)]
+        is_due = len(periods) < len(self._periods) or self._has_failed
+        if is_due:
+            self._periods = periods
+            self._save()
+        return is_due
+
+    def rename(self, batch: Batch, *, follows_uid: bool) -> Batch:
+        """Return a record with the names under which to deliver it. See `renamed_layout`."""
+        position = batch.epoch, batch.seq
+        if not self._periods or position > self._periods[-1].until or batch.layout.is_inner:
+            return batch
+        index = next(index for index, period in enumerate(self._periods) if position <= period.until)
+        batch = as_recorded(batch)
+        key = self._periods[index].until, batch.layout, follows_uid
+        if (layout := self._layouts.get(key)) is None:
+            succession = self._succession(self._periods[index:])
+            layout = self._layouts[key] = renamed_layout(batch.layout, succession, follows_uid=follows_uid)
+        return batch if layout is batch.layout else msgspec.structs.replace(batch, layout=layout)
+
+    def _succession(self, periods: Sequence[_Period]) -> Succession:
+        """Compare the first of `periods` with today, for the devices that have changed since."""
+        assert self._site is not None
+        first = periods[0]
+        if first.until not in self._successions:
+            names = [name for period in periods for name in (*period.changed.devices, *period.added)]
+            new = outline_of(self._site, dict.fromkeys(names))
+            devices = dict(new.devices)
+            for period in reversed(periods):
+                devices |= period.changed.devices
+                for name in period.added:
+                    devices.pop(name, None)
+            old = Outline(links=first.changed.links, devices=devices)
+            self._successions[first.until] = Succession(old, new)
+        return self._successions[first.until]
+
+    def _add_period(self, old: Outline, new: Outline, until: Position) -> None:
+        links = _changed_links(old, new)
+        changed = {
+            name: device
+            for name, device in old.devices.items()
+            if device != new.devices.get(name) or device.link in links
+        }
+        added = [name for name in new.devices if name not in old.devices]
+        if changed or added:
+            self._periods.append(_Period(until, Outline(links=old.links, devices=changed), added))
+
+    def _read(self) -> _Contents | None:
+        contents: _Contents | None = self._file.read_json(_Contents, default=None)
+        return contents
+
+    def _save(self) -> None:
+        assert self._site is not None
+        self._successions.clear()
+        self._layouts.clear()
+        self._has_failed = False
+        if self._is_used:
+            write = partial(self._write, self._site, tuple(self._periods))
+            self._worker.submit(write, done=lambda _: None, failed=self._on_error)
+
+    def _write(self, site: Site, periods: Iterable[_Period]) -> None:
+        outline = zlib.compress(msgspec.msgpack.encode(outline_of(site)), 1)
+        self._file.write(msgspec.json.encode(_Contents(_VERSION, site.version, outline, list(periods))))
+
+    def _on_error(self, error: BaseException) -> None:
+        self._has_failed = True
+        _log.error("cannot store which tags were renamed", extra={"reason": str(error)})
+
+
+def _changed_links(old: Outline, new: Outline) -> set[str]:
+    return {link.name for link in set(old.links).difference(new.links)}

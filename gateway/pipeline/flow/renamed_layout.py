@@ -1,0 +1,89 @@
+"""The names under which the values of an earlier configuration are delivered."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable
+from typing import Final
+
+import msgspec
+
+from gateway.core.batch import Batch
+from gateway.core.outline import Outline, Succession
+from gateway.core.point import Layout
+
+REMOVED_SUFFIX: Final = "-removed"
+
+
+class RenamedLayout(Layout):
+    """A recorded layout under other names. It is valid for one configuration, so store `recorded` instead."""
+
+    __slots__ = ("recorded",)
+
+    def __init__(self, recorded: Layout, device: str, tags: Iterable[str]) -> None:
+        super().__init__(
+            device=device,
+            scan=recorded.scan,
+            points=[
+                msgspec.structs.replace(point, device=device, tag=tag)
+                for point, tag in zip(recorded.declared_points, tags, strict=True)
+            ],
+            attributes=recorded.attributes,
+            is_of_spans=recorded.is_of_spans,
+        )
+        self.recorded: Final = recorded
+
+
+def as_recorded(batch: Batch) -> Batch:
+    """Return a record with the names that it had when it was accepted."""
+    layout = batch.layout
+    return msgspec.structs.replace(batch, layout=layout.recorded) if type(layout) is RenamedLayout else batch
+
+
+def renamed_layout(layout: Layout, succession: Succession, *, follows_uid: bool) -> Layout:
+    """Return a layout of `succession.old` without the names that others have in `succession.new`.
+
+    Such a device or tag gets its current name, or else `REMOVED_SUFFIX`. With `follows_uid`, so does any that
+    was renamed and kept its identity.
+    """
+    old, new, device = succession.old, succession.new, layout.device
+    if device not in old.devices:
+        return layout
+
+    def is_followed(name: str, now: str | None) -> bool:
+        return follows_uid and has_same_identity(succession, name, now)
+
+    successor = succession.devices.get(device)
+    if device in new.devices or is_followed(device, successor):
+        device = successor or _unused(device, new.devices)
+    current = new.devices[device].tags if device in new.devices else {}
+    tags = []
+    for tag in layout.index:
+        name = f"{layout.device}/{tag}"
+        now = succession.tags.get(name)
+        if old.tag(name) is None or not (tag in current or is_followed(name, now)):
+            tags.append(tag)
+        elif now is not None and now.startswith(f"{device}/"):
+            tags.append(now.partition("/")[2])
+        else:
+            tags.append(_unused(tag, {*current, *layout.index, *tags}))
+    is_same = device == layout.device and tags == list(layout.index)
+    if is_same or len(set(tags)) < len(tags):  # duplicates: the outline is not that of this record
+        return layout
+    return RenamedLayout(layout, device, tags)
+
+
+def has_same_identity(succession: Succession, name: str, successor: str | None) -> bool:
+    """Return whether a device or tag has a successor with its identity."""
+    return successor is not None and _identity(succession.old, name) == _identity(succession.new, successor)
+
+
+def _identity(outline: Outline, name: str) -> tuple[str, str]:
+    device, _, tag = name.partition("/")
+    item = outline.devices[device]
+    return item.uid or device, tag and (item.tags[tag].uid or tag)
+
+
+def _unused(name: str, taken: Container[str]) -> str:
+    while name in taken:
+        name += REMOVED_SUFFIX
+    return name

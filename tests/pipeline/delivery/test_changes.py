@@ -1,0 +1,440 @@
+"""Backlogs, rejected messages and retained topics follow a running site through its changes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import struct
+from functools import partial
+
+import pytest
+
+from gateway.api.ports import Configuration
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.filesystem import RealFileSystem
+from tests.simulation.gateway.machine import Machine
+from tests.simulation.gateway.peers.broker import BrokerConnection
+from tests.virtual_time import run
+
+PORTS = {"A": 1883, "B": 1884}
+HOW = pytest.mark.parametrize("how", ["reload", "restart"])
+TOPIC = "t/{device}/{tag}"
+
+
+def tag(register, **keys):
+    return {"at": f"hr:{register}", "type": "int16", **keys}
+
+
+def device(unit=1, tags=None, **keys):
+    return {"link": "bus", "unit": unit, "tags": tags or {"a": tag(0), "b": tag(1)}, **keys}
+
+
+def uplink(broker="A", kind="mqtt", **keys):
+    own = {} if kind == "mqtt" else {"group": "g", "echo": False, "aliases": False}
+    url = f"mqtt://127.0.0.1:{PORTS[broker]}"
+    return {"kind": kind, "url": url, "version": "5", "backoff": {"max": "2s"}, **own, **keys}
+
+
+def text(devices=None, uplinks=None, sections=None, **rule):
+    """Return a configuration in which each uplink has the same rule."""
+    uplinks = uplinks or {"u": uplink()}
+    rules = [
+        {"uplink": name, **({"topic": TOPIC} if item["kind"] == "mqtt" else {}), **rule}
+        for name, item in uplinks.items()
+    ]
+    return json.dumps(
+        {
+            "version": 1,
+            "gateway": {"name": "g"},
+            "http": {"listen": "127.0.0.1:8080"},
+            "links": {"bus": {"driver": "modbus", "host": "127.0.0.1:502"}},
+            "devices": devices or {"d": device()},
+            "uplinks": uplinks,
+            "publish": rules,
+            **(sections or {}),
+        }
+    )
+
+
+class Broker:
+    def __init__(self):
+        self.messages, self.retained, self.is_rejecting = [], {}, False
+
+    def values(self, topic):
+        values = [json.loads(payload)["v"] for name, payload in self.messages if name == topic and payload]
+        return sorted(set(values) - {None})
+
+
+class RetainingConnection(BrokerConnection):
+    def __init__(self, broker, reader, writer):
+        super().__init__(writer, self._accept)
+        self._broker, self._reader, self._first = broker, reader, None
+
+    async def serve(self):
+        with contextlib.suppress(OSError, EOFError), contextlib.closing(self.writer):
+            while True:
+                self._first = None
+                await self.serve_packet(self)
+
+    async def readexactly(self, size):
+        data = await self._reader.readexactly(size)
+        self._first = self._first or data[0]
+        return data
+
+    def _accept(self, topic, payload):
+        if self._broker.is_rejecting and topic.startswith("t/"):
+            return False
+        self._broker.messages.append((topic, payload))
+        if self._first & 1 and payload:
+            self._broker.retained[topic] = payload
+        elif self._first & 1:
+            self._broker.retained.pop(topic, None)
+        return True
+
+    def _change_filters(self, kind, body):
+        super()._change_filters(kind, body)
+        for topic, payload in self._broker.retained.items():
+            if any(pattern.fullmatch(topic) for pattern in self._filters):
+                self._send(0x31, len(topic).to_bytes(2) + topic.encode() + self._properties + payload)
+
+
+class Site(Machine):
+    """Each register reads as 1000 * unit + 100 * address + step. A broker is down until `connect`."""
+
+    step = 0
+
+    async def begin(self, source):
+        self.brokers, self._open = {name: Broker() for name in PORTS}, []
+        await asyncio.start_server(self._serve_modbus, "127.0.0.1", 502)
+        self.configure(source)
+        await self.start()
+        await self.advance()
+
+    async def _serve_modbus(self, reader, writer):
+        with contextlib.suppress(OSError, EOFError), contextlib.closing(writer):
+            while True:
+                number, _, _, unit, _, start, count = struct.unpack(">HHHBBHH", await reader.readexactly(12))
+                values = [1000 * unit + 100 * at + self.step for at in range(start, start + count)]
+                writer.write(
+                    struct.pack(f">HHHBBB{count}H", number, 0, 3 + 2 * count, unit, 3, 2 * count, *values)
+                )
+
+    async def advance(self):
+        await asyncio.sleep(3)
+        self.step += 1
+        await asyncio.sleep(3)
+
+    async def change(self, source, how="reload"):
+        self.configure(source)
+        if how == "reload":
+            assert await self.reload() == ()
+        else:
+            await self.power_cut()
+            self.boot()
+            await self.start()
+        await self.advance()
+
+    async def connect(self, name="A"):
+        async def serve(reader, writer):
+            self._open.append(writer)
+            await RetainingConnection(self.brokers[name], reader, writer).serve()
+
+        self._open.append(await asyncio.start_server(serve, "127.0.0.1", PORTS[name]))
+        await asyncio.sleep(10)
+        return self.brokers[name]
+
+    async def disconnect(self):
+        while self._open:
+            self._open.pop().close()
+        await self.advance()
+
+    async def probation(self, action):
+        async def act():
+            getattr(self.gateway._core.probation, action)()
+
+        await self.call(act)
+        await asyncio.sleep(3)
+
+    async def review(self, source):
+        try_out = self.gateway._ports.host(Configuration).try_out
+        effect = (await self.call(partial(try_out, {"gateway.yaml": source.encode()}))).effect
+        return " ".join([*effect.undelivered, *effect.side_effects])
+
+    async def status(self):
+        return (await self.request("GET", "/v1/status")).json()
+
+    async def total(self, term):
+        return sum(account[term] for account in (await self.status())["receivers"])
+
+    def series(self, base):
+        return list(range(base, base + self.step + 1))
+
+
+@pytest.fixture
+def play(tmp_path):
+    async def main(story):
+        site = Site(1, tmp_path)
+        try:
+            await story(site)
+        finally:
+            await site.stop()
+
+    return lambda story: run(main(story))
+
+
+@HOW
+@pytest.mark.parametrize("names", [["vu"], ["vu", "uv"], ["wv", "uv", "xv", "uv"], ["wu"]], ids=" ".join)
+def test_a_backlog_stays_with_its_broker(play, how, names):
+    async def story(site):
+        await site.begin(text(uplinks={"u": uplink("A"), "v": uplink("B")}))
+        second = await site.connect("B")
+        for a, b in names:
+            await site.change(text(uplinks={a: uplink("A"), b: uplink("B")}), how)
+        waiting = [item["name"] for item in (await site.status())["receivers"] if item["waiting"]]
+        assert waiting == [f"{a} {TOPIC} */*"]
+        assert (await site.connect("A")).values("t/d/a") == site.series(1000)
+        assert sum(b'"v":1000,' in payload for _, payload in second.messages) == 1
+
+    play(story)
+
+
+@HOW
+def test_a_backlog_is_found_again_by_its_uid(play, how):
+    async def story(site):
+        await site.begin(text())
+        unrelated = text(uplinks={"v": uplink("B")}, topic="x/{tag}")
+        assert "add `uid: u`" in await site.review(unrelated)
+        await site.change(unrelated, how)
+        await site.change(text(uplinks={"v": uplink("B", uid="u")}, topic="x/{tag}"), how)
+        broker = await site.connect("B")
+        assert sorted({*broker.values("x/a"), *broker.values("t/d/a")}) == site.series(1000)
+        assert not await site.total("waiting")
+
+    play(story)
+
+
+@HOW
+def test_rejected_messages_alarms_and_the_budget_follow_a_rename(play, how):
+    def named(name):
+        alarms = {"alarms": {"publish": [{"uplink": name, "topic": "alarms"}]}}
+        devices = {"d": device(tags={"a": tag(0, alarm={"high": 1001.5})})}
+        return text(devices, {name: uplink(budget={"month": "1GB"})}, alarms)
+
+    async def story(site):
+        await site.begin(named("u"))
+        site.brokers["A"].is_rejecting = True
+        await site.connect()
+        await site.disconnect()
+        await asyncio.sleep(60)
+        used = (await site.status())["uplinks"][0]["budget"]["used_bytes"]
+        await site.change(named("v"), how)
+        assert (await site.status())["uplinks"][0]["budget"]["used_bytes"] > used / 2
+        assert b'"uplink":"v"' in (await site.request("GET", "/v1/uplinks/refused")).body
+        site.brokers["A"].is_rejecting = False
+        broker = await site.connect()
+        assert broker.values("t/d/a") == site.series(1000)
+        assert "alarms" in dict(broker.messages)
+        assert not await site.total("waiting")
+
+    play(story)
+
+
+@HOW
+def test_the_events_of_a_server_follow_a_rename(play, how):
+    def named(name):
+        config = json.loads(text())
+        config["links"][name] = {"driver": "iec104", "role": "server", "listen": "127.0.0.1:2404"}
+        point = {"point": f"{name}/1", "common_address": 1, "type": "float"}
+        return json.dumps(config | {"bridge": [{"from": "d/a", "to": point}]})
+
+    async def story(site):
+        await site.begin(named("s"))
+        await site.change(named("scada"), how)
+        [account] = [item for item in (await site.status())["receivers"] if item["kind"] == "server"]
+        assert account["name"].startswith("scada")
+        assert account["waiting"] >= 3
+
+    play(story)
+
+
+@HOW
+@pytest.mark.parametrize("where", ["north", "south"])
+def test_a_record_is_not_selected_again(play, how, where):
+    def located(hall, selected):
+        devices = {"d": device(attributes={"hall": hall}), "e": device(2, attributes={"hall": "north"})}
+        return text(devices, where={"hall": selected})
+
+    async def story(site):
+        await site.begin(located("north", "north"))
+        await site.change(located("south", where), how)
+        assert (await site.connect()).values("t/d/a") == [1000, 1001, 1002][: 2 + (where == "south")]
+
+    play(story)
+
+
+@HOW
+@pytest.mark.parametrize(("topic", "old"), [(TOPIC, "t/d/a"), ("{line}/{tag}", "unknown/a")])
+def test_a_rule_with_a_uid_delivers_what_it_no_longer_selects(play, how, topic, old):
+    async def story(site):
+        await site.begin(text(match="d/a"))
+        devices = {"e": device(uid="d", attributes={"line": "l"})}
+        await site.change(text(devices, match="e/a", uid=f"{TOPIC} d/a", topic=topic), how)
+        assert len((await site.status())["receivers"]) == 1
+        assert (await site.connect()).values(old) == [1000, 1001]
+
+    play(story)
+
+
+@HOW
+@pytest.mark.parametrize("is_rolled_back", [False, True])
+@pytest.mark.parametrize(
+    ("devices", "topic"),
+    [
+        ({"d": device(tags={"b": tag(0), "a": tag(1)}), "e": device(2)}, "t/d/b"),
+        ({"d": device(tags={"b": tag(0, uid="a"), "a": tag(1, uid="b")}), "e": device(2)}, "t/d/b"),
+        ({"e": device(1), "d": device(2)}, "t/e/a"),
+    ],
+    ids=["tags", "tags with uid", "devices"],
+)
+def test_values_follow_a_swap_of_names(play, how, devices, topic, is_rolled_back):
+    async def story(site):
+        await site.begin(original := text({"d": device(1), "e": device(2)}))
+        assert f"d/a → {topic[2:]}" in await site.review(text(devices))
+        await site.change(text(devices), how)
+        await asyncio.sleep(70)
+        await site.change(original if is_rolled_back else text(devices), "restart")
+        assert (await site.connect()).values("t/d/a" if is_rolled_back else topic) == site.series(1000)
+        await asyncio.sleep(70)
+        assert not site.gateway._core.deliveries.earlier_tags
+
+    play(story)
+
+
+def test_values_of_a_removed_tag_do_not_appear_as_those_of_its_namesake(play):
+    async def story(site):
+        await site.begin(text())
+        await site.change(text({"d": device(tags={"a": tag(1)})}))
+        broker = await site.connect()
+        assert broker.values("t/d/a-removed") == [1000, 1001]
+        assert broker.values("t/d/a") == [1101, 1102]
+
+    play(story)
+
+
+@HOW
+@pytest.mark.parametrize(
+    ("tags", "is_set_aside"),
+    [
+        ({"a": tag(0, unit="W")}, True),
+        ({"c": tag(0, unit="kW")}, True),
+        ({"c": tag(0, unit="kW", uid="a")}, False),
+    ],
+    ids=["unit", "name", "name with uid"],
+)
+def test_sparkplug_sends_only_values_that_the_birth_describes(play, how, tags, is_set_aside):
+    def with_tags(tags):
+        return text({"d": device(tags=tags)}, {"u": uplink(kind="sparkplug")})
+
+    async def story(site):
+        await site.begin(with_tags({"a": tag(0, unit="kW")}))
+        assert ("will be set aside" in await site.review(with_tags(tags))) == is_set_aside
+        await site.change(with_tags(tags), how)
+        await site.connect()
+        await asyncio.sleep(70)
+        assert await site.total("set_aside") == 2 * is_set_aside
+        await site.change(with_tags({"c": tag(0, unit="kW", uid="a")}), how)
+        await asyncio.sleep(20)
+        assert [await site.total(term) for term in ("set_aside", "waiting", "dropped")] == [0, 0, 0]
+
+    play(story)
+
+
+@pytest.mark.parametrize("is_confirmed", [False, True])
+def test_a_smaller_buffer_applies_once_it_is_confirmed(play, is_confirmed):
+    async def story(site):
+        await site.begin(text())
+        await asyncio.sleep(100)
+        smaller = text(buffer={"keep": "10s"})
+        assert "oldest will be dropped" in await site.review(smaller)
+        await site.probation("begin")
+        await site.change(smaller)
+        await asyncio.sleep(100)
+        assert not await site.total("dropped")
+        if not is_confirmed:
+            await site.change(text())
+        await site.probation("end")
+        assert bool(await site.total("dropped")) == is_confirmed
+
+    play(story)
+
+
+def announced(name):
+    return text({name: device()}, retain=True, home_assistant=True)
+
+
+def retained_for(broker, name):
+    return [topic for topic in broker.retained if name in topic]
+
+
+@HOW
+def test_retained_topics_and_entities_of_an_old_name_are_cleared(play, how):
+    async def story(site):
+        await site.begin(announced("oven"))
+        broker = await site.connect()
+        assert len(retained_for(broker, "oven")) == 4
+        await site.disconnect()
+        assert "t/oven/a, t/oven/b" in await site.review(announced("kiln"))
+        await site.change(announced("kiln"), how)
+        await site.connect()
+        await site.change(announced("kiln"), "restart")
+        assert broker.values("t/oven/a") == [1000, 1001, 1002]
+        assert (retained_for(broker, "oven"), len(retained_for(broker, "kiln"))) == ([], 4)
+        assert broker.messages.count(("t/oven/a", b"")) == 1
+
+    play(story)
+
+
+def test_nothing_is_cleared_on_probation(play):
+    async def story(site):
+        await site.begin(announced("oven"))
+        broker = await site.connect()
+        await site.probation("begin")
+        await site.change(announced("kiln"))
+        await site.change(announced("oven"))
+        await site.probation("end")
+        assert all(payload for topic, payload in broker.messages if "oven" in topic)
+        assert not retained_for(broker, "kiln")
+
+    play(story)
+
+
+def test_a_topic_that_moves_to_another_uplink_of_its_broker_is_not_cleared(play):
+    def through(name, other):
+        rules = [{"uplink": name, "topic": TOPIC, "retain": True}, {"uplink": other, "topic": "x"}]
+        uplinks = {key: uplink(client_id=key, status=False) for key in "uv"}
+        return text(uplinks=uplinks, sections={"publish": rules})
+
+    async def story(site):
+        await site.begin(through("u", "v"))
+        broker = await site.connect()
+        await site.change(through("v", "u"))
+        assert all(payload for _, payload in broker.messages)
+
+    play(story)
+
+
+@pytest.mark.parametrize("has_files", [False, True])
+def test_an_upgrade_may_come_with_a_rename(play, has_files):
+    async def story(site):
+        await site.begin(text())
+        await site.stop()
+        file = AtomicFile(RealFileSystem(), site.state / "renamed-uplinks")
+        file.write(json.dumps({"senders": json.loads(file.read())["senders"]}).encode())
+        for name in ["earlier-tags"] if has_files else ["earlier-tags", "renamed-uplinks", "publish-rules"]:
+            (site.state / name).unlink()
+        site.configure(text(uplinks={"v": uplink()}))
+        await site.start()
+        assert (await site.connect()).values("t/d/a") == [1000, 1001]
+
+    play(story)
