@@ -309,6 +309,15 @@ class InheritingDriver(Protocol):
         ...
 
 
+@runtime_checkable
+class DrainingDriver(Protocol):
+    """A driver whose device discards its queued values when the connection is closed."""
+
+    async def drain(self) -> None:
+        """Pass the queued values to the sink. A reload calls this, with a timeout, before it cancels `run`."""
+        ...
+
+
 class PastValues(Protocol):
     """Runs queries on the history stored in the journal."""
 

@@ -26,6 +26,7 @@ from gateway.core.driver import (
     ConditionalDriver,
     DeviceDiscoveryDriver,
     DiscoveredTagsCallback,
+    DrainingDriver,
     InheritingDriver,
     KeepsFiles,
     LinkDriver,
@@ -63,6 +64,7 @@ _log = logging.getLogger("gateway.links")
 CLOCKS_SHOWN_MAX: Final = 3  # warnings about device clocks, for each link
 FINISH_COMMANDS_S: Final = 5.0  # how long a reload waits for commands in flight before it closes their links
 START_QUEUED_S: Final = 2.5  # the part of that time in which commands that were already accepted may start
+DRAIN_S: Final = 10.0  # how long a reload then waits for the values that their devices have queued
 _FINISH_POLL_S: Final = 0.01
 _END_PULSES_S: Final = 1.0  # how long a link that stops may take to end its pulses
 
@@ -276,6 +278,15 @@ class Links(Part):
         await asyncio.sleep(_FINISH_POLL_S)  # servers send their responses before they restart
         return True
 
+    async def drain(self, compiled: Compiled) -> bool:
+        """Receive the queued values of the links that will stop next. Return whether any link has a queue."""
+        draining = [
+            _drain(link.spec.name, link.driver)
+            for link in self._changed(compiled)
+            if implements(link.driver, DrainingDriver)
+        ]
+        return bool(draining and await asyncio.gather(*draining))
+
     async def stop_changed(self, compiled: Compiled) -> list[Link]:
         """Stop the links that `compiled` removes or changes, and return them."""
         changed = self._replaced = self._changed(compiled)
@@ -487,6 +498,17 @@ class Links(Part):
             warning="; ".join(filter(None, (report.warning, clock_warning))),
             counters=dict(report.counters),
             devices=_devices(report, self._compiled.site.devices, link.driver),
+        )
+
+
+async def _drain(link: str, driver: DrainingDriver) -> None:
+    try:
+        async with asyncio.timeout(DRAIN_S):
+            await driver.drain()
+    except Exception as error:  # noqa: BLE001 - one device or driver must not abort the reload
+        reason = "timed out" if isinstance(error, TimeoutError) else f"{type(error).__name__}: {error}"
+        _log.warning(
+            "reload closes a link whose device may have queued values", extra={"link": link, "reason": reason}
         )
 
 

@@ -142,7 +142,8 @@ class Reloader:
             return
         log_plan(plan)
         self._status.refused = ()
-        if await self._core.links.finish_commands(compiled, self._core.busy_devices) and self._is_stopping():
+        has_waited = await self._core.links.finish_commands(compiled, self._core.busy_devices)
+        if (await self._core.links.drain(compiled) or has_waited) and self._is_stopping():
             await asyncio.Event().wait()  # no link may be reopened now; the shutdown cancels this task
         stopped = await self._core.links.stop_changed(compiled)
         self._services.make(compiled)
