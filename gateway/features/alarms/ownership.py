@@ -57,7 +57,7 @@ class AlarmOwners:
         owners = {
             state.source: _owner(plan, state.source)
             for state in saved.alarms
-            if is_complete or _is_quiet(state) or _identity(plan, state.source) != state.source
+            if is_complete or self.kept or _is_quiet(state) or _identity(plan, state.source) != state.source
         }
         links = plan.points.links.values() if any(owner.place for owner in owners.values()) else ()
         return replace(saved, owners=owners, links=tuple(links), kept=self.kept)
@@ -117,14 +117,15 @@ class _Assignment:
 
     def add_listed(self, item: KeptAlarm) -> None:
         plan, owner, name = self._plan, item.owner, item.state.source
-        if name == plan.gateway or " " in name or item.state.condition == FLOOD:
+        is_system = name in plan.fault_devices and name not in plan.points.devices
+        if is_system or " " in name or item.state.condition == FLOOD:
             # System alarms are raised again under a new name.
             if _identity(plan, name) == owner.identity and self._exists(item, name):
                 self._put(item, item.state)
             return
         source = plan.points.owner(owner.identity)
         has_address = owner.place is not None and (owner.place.address or "/" not in name)
-        if source is None and has_address and plan.points.of(name) == owner.place:
+        if source is None and has_address and plan.points.of(name) and not self._has_moved(owner, name):
             source = name  # only its `uid` has changed
         if source is None or not self._exists(item, source):
             self.kept.append(item)
