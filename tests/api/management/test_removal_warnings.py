@@ -72,12 +72,15 @@ def test_a_rename_is_announced_and_recorded(tmp_path):
         for name in ("oven/heat:high", "fan/speed:high"):
             assert await alarms.take_out_of_service(name, by="erik", comment="repair") == ""
         assert await side_effects(configuration, SITE + "# a comment\n") == ()
-        alarm, dashboards, views, retained, history = await side_effects(configuration, renamed)
-        assert ": oven/heat:high (out of service). " in alarm
-        assert ": Heat, List. " in dashboards
-        assert ": Both. " in views
-        assert ": p/oven/heat. " in retained
-        assert history.endswith(": oven/heat.")
+        warnings = "\n".join(await side_effects(configuration, renamed))
+        for items in (
+            "device oven -> kiln: add `uid: oven`",
+            "oven/heat:high (out of service)",
+            "Heat, List",
+            "Both",
+            "p/oven/heat",
+        ):
+            assert f": {items}." in warnings
         (tmp_path / "gateway.yaml").write_text(renamed)
         await configuration.reload()
         return await removals(configuration, alarms)
@@ -92,5 +95,5 @@ def test_a_feature_that_cannot_check_is_reported(tmp_path):
     (tmp_path / "state/features").mkdir(parents=True)
     (tmp_path / "state/features/dashboards").write_text("not a folder")
     warnings = run(tmp_path, SITE, lambda config, _: side_effects(config, SITE.replace("heat", "t")))
-    assert warnings[0].startswith("Cannot check how this change affects dashboards: ")
-    assert "p/oven/heat" in warnings[1]
+    assert any(text.startswith("Cannot check how this change affects dashboards: ") for text in warnings)
+    assert any("p/oven/heat" in text for text in warnings)
