@@ -53,13 +53,14 @@ class Plant:
 
     def __init__(self, folder, how) -> None:
         self.machine, self.how = Machine(1, folder), how
+        self.sections = {}
 
     @property
     def core(self):
         return self.machine.gateway._core
 
     def write(self, **devices) -> None:
-        site = {"version": 1, "gateway": {"name": "gw"}, "devices": devices}
+        site = {"version": 1, "gateway": {"name": "gw"}, "devices": devices, **self.sections}
         if any("link" in entry for entry in devices.values()):
             site["links"] = {"memory": {"driver": "memory"}}
         self.machine.configure(json.dumps(site))
@@ -260,3 +261,25 @@ async def test_plan_names_limits_totals_overrides_and_alarms(plant):
     plan = await plant.plan(e=device(a=A, **calculated("a")))
     assert plan["overrides"] == ("d/a (inhibited): holds for e/a, which has its address",)
     assert (plan["totals"], plan["alarms"]) == (("d/total",), ("d/a:high (active, unacknowledged)",))
+
+
+@scenario()
+async def test_history_refills_a_window_in_the_new_unit(plant):
+    plant.sections = {"journal": {"history": {"keep": "1d"}}}
+    area = {"expr": "total(a)", "every": "month", "so_far": True}
+    await plant.use(60, d=device(a=A, area=area))
+    in_watts = plant.value("d/area")
+    await plant.use(30, d=device(a=IN_KW, area=area))
+    assert plant.value("d/area") == pytest.approx(1.5 * in_watts / 1000, rel=0.15)
+
+
+@scenario("restart")
+async def test_unreadable_overrides_hold_everything_until_all_are_released(plant):
+    await plant.use(d=device(a=A))
+    (plant.machine.state / "interventions").write_text("damaged")
+    await plant.use(d=device(a=A))
+    assert plant.held() == {"d/a"}
+    assert "gateway release --all" in plant.core.overrides.health().warnings[0]
+    assert await plant.release("*/*") == 200
+    assert not plant.held()
+    assert not plant.core.overrides.health().warnings

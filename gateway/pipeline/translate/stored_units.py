@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from gateway.pipeline.translate.units import QUANTITIES
+from gateway.pipeline.translate.units import linear_conversion
 
 
 def is_unit_changed(old: str, new: str) -> bool:
@@ -19,8 +19,5 @@ def is_any_unit_changed(old: Sequence[str], new: Sequence[str]) -> bool:
 
 def convert_stored(value: float, old: str, new: str) -> float | None:
     """Return a value in the unit `new`, or None if the units cannot be converted."""
-    for units in QUANTITIES.values():
-        if old in units and new in units:
-            (factor, offset), (other, other_offset) = units[old], units[new]
-            return float(value * (factor / other) + (offset - other_offset) / other)
-    return None
+    conversion = linear_conversion(old, new)
+    return None if conversion is None else conversion.of_number(value)

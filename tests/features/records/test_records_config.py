@@ -146,4 +146,7 @@ def test_a_record_follows_the_renaming_of_its_tags():
         "  - {match: [press/done], rename: {press/done: finished}}\n"
     )
     renames = operation("rename", "devices.press", "p1"), operation("rename", "devices.p1.tags.done", "end")
-    assert edit(text, *renames) == text.replace("press", "p1").replace("done", "end")
+    renamed = text.replace("press", "p1").replace("done", "end")
+    assert edit(text, *renames) == renamed.replace("{tags", "{uid: press, tags").replace(
+        "at: 1", "at: 1, uid: done"
+    )
