@@ -7,6 +7,7 @@ Uncertain status.
 from __future__ import annotations
 
 import functools
+import math
 from typing import Final
 
 from drivers.opcua.wire.status_codes import BAD, CODE_MASK, SEVERITY_MASK, UNCERTAIN, StatusCode
@@ -114,8 +115,17 @@ def value_type(kind: BuiltInType) -> ValueType:
 def _fits(kind: BuiltInType, value: Value) -> bool:
     integer_range = _INTEGER_RANGES.get(kind)
     if integer_range is not None:
-        return value in integer_range
+        if isinstance(value, float) and value.is_integer():
+            value = int(value)
+        return isinstance(value, int) and value in integer_range  # a range searches linearly for other types
     return kind is not BuiltInType.FLOAT or not isinstance(value, int | float) or not abs(value) > _FLOAT_MAX
+
+
+def as_type(kind: BuiltInType, value: Value) -> Value:
+    """Return a whole float, such as one converted from an earlier unit, as an integer if `kind` is one."""
+    if kind in _INTEGER_RANGES and isinstance(value, float) and math.isfinite(value):
+        return round(value) if math.isclose(value, round(value), rel_tol=1e-12) else value
+    return value
 
 
 def data_value(

@@ -15,7 +15,7 @@ import click
 import msgspec
 
 from gateway.aio.http.blocking import REQUEST_ERRORS, describe
-from gateway.core.errors import GatewayError, LinkError
+from gateway.core.errors import GatewayError, LinkError, StorageError
 from gateway.terminal.control_options import JSON_OPTION
 from gateway.terminal.text import echo
 from gateway.terminal.url_option import url_option
@@ -241,6 +241,7 @@ def query_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -
     from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
     from gateway.pipeline.journal.lane_index import LaneIndex
     from gateway.pipeline.journal.lane_scan import HistoryLane
+    from gateway.pipeline.status.recorded_tags import RecordedTags
     from gateway.pipeline.views.history import build_query, build_response, zone_for
 
     now_ns = time.time_ns()
@@ -261,6 +262,11 @@ def query_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -
         report=lambda _, found: damage.append(found),
         refresh=refresh,
     )
+    try:
+        if (names := RecordedTags(filesystem, journal_directory(state)).names()) is not None:
+            historian.use_names(names)
+    except StorageError as error:
+        echo(f"{error}; showing the names and units as they were recorded", err=True)
     while True:
         page = _run_to_completion(historian.query(query, RunningEpoch(now_ns, 0)))
         yield build_response(query, page)

@@ -31,6 +31,7 @@ STAGED: Final = ".restoring"  # suffix of files staged by a restore
 REPLACED_SUFFIX: Final = ".before-"  # suffix, followed by a timestamp, of files that a restore replaced
 AUDIT_RESERVE: Final = "audit-reserve"  # reserved space for the document audit on a full disk
 JOURNAL: Final = "journal"
+HISTORY_LIMITS: Final = "history-limits"  # in the journal directory: the limits that are in force
 FIRST_EPOCH: Final = "first-epoch"  # in the journal directory: tells a restore that the journal began anew
 RENAMED_UPLINKS: Final = "renamed-uplinks"  # the uplink or server for which each backlog waits
 EARLIER_TAGS: Final = "earlier-tags"  # the devices and tags as they were when waiting values were accepted

@@ -10,9 +10,11 @@ from gateway.api.ports import Ports
 from gateway.core.change_plan import Change, Consequence
 from gateway.pipeline.commands.override_changes import override_consequences
 from gateway.pipeline.delivery.change_review import backlog_consequences
+from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.calculation_changes import calculation_consequences
 from gateway.pipeline.plan.limit_changes import limit_consequences, stored_value_consequences
 from gateway.pipeline.plan.retained_changes import retained_consequences
+from gateway.pipeline.status.history_changes import history_consequences
 from gateway.runtime.core import Core
 
 Owner: TypeAlias = Callable[[Change], Iterable[Consequence]]
@@ -22,6 +24,7 @@ Owner: TypeAlias = Callable[[Change], Iterable[Consequence]]
 def owners(core: Core, ports: Ports) -> Iterator[tuple[str, Owner]]:
     """Yield each owner, with the name under which its failure is reported."""
     yield "backlogs", partial(backlog_consequences, core.deliveries)
+    yield "history", partial(history_consequences, ports.host(Journal))
     yield "retained topics", retained_consequences
     yield "overrides", partial(override_consequences, core.overrides)
     yield "totals", calculation_consequences

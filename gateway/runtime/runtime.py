@@ -40,6 +40,7 @@ from gateway.pipeline.plan.compiled import Compiled, compile_site, is_unchanged_
 from gateway.pipeline.status.health import ClockAndCertificates
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.status.recent_logs import RecentLogs, keep_recent_logs
+from gateway.pipeline.status.recorded_tags import ConfiguredTags
 from gateway.pipeline.status.status import Status
 from gateway.runtime import orphaned_backlog
 from gateway.runtime.change_planner import ChangePlanner
@@ -425,6 +426,9 @@ class Gateway:
     def _apply(self, compiled: Compiled) -> None:
         """Make a configuration the active one. New links and services are started separately."""
         self._active.site = compiled.site
+        self._store.history_limits.reload(compiled.site)
+        tags = ConfiguredTags(compiled.site, compiled.journal_layouts)
+        self._ports.host(HistoryService).use_tags(tags, self._store.recorded_tags)
         self._core.apply(compiled, self.services.connect)
         self._active.compiled = compiled
         self._active.own_layouts = compiled.internal_layouts

@@ -26,19 +26,19 @@ from gateway.disk.filesystem import File
 from gateway.disk.number import NumberFile
 from gateway.disk.ownerless import Ownerless
 from gateway.disk.record import Position
-from gateway.disk.state_directory import FIRST_EPOCH, LOCK, OWNERLESS
+from gateway.disk.state_directory import FIRST_EPOCH, HISTORY_LIMITS, LOCK, OWNERLESS
 from gateway.disk.writer import State
-from gateway.disk.written_formats import is_on_probation
 from gateway.pipeline.flow.receipts import joint_receipt
 from gateway.pipeline.flow.spool import Spool
-from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.lane import StreamBatch
 from gateway.pipeline.journal.levels import levels as journal_levels
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.plan.subscriptions import LANES, buffers_of, is_spilling, lane_bytes, segment_bytes
 from gateway.pipeline.status.history import history_status
+from gateway.pipeline.status.recorded_tags import RecordedTags
 from gateway.pipeline.views.source import JournalStatus
+from gateway.runtime.history_limits import ConfirmedLimits
 
 _log = logging.getLogger("gateway.journal")
 
@@ -94,7 +94,6 @@ class Store(Part):
         self._reported_orphans: set[tuple[str, str]] = set()  # (lane, rule)
         self.unstored_batches = 0  # batches delivered live without being stored, after a disk failure
         self._settings = _settings(site)
-        history = site.journal.history
         spills = any(is_spilling(buffer) for buffer in buffers_of(site))
         has_spilled = (self.directory / Priority.SPILLED.name.lower()).is_dir()
         self._lanes: Final = (*LANES, Priority.SPILLED) if spills or has_spilled else LANES
@@ -114,16 +113,11 @@ class Store(Part):
             on_failure=self._handle_failure,
             settings=self._settings,
             first_epoch=max(1, clock.wall_ns() // 1_000_000_000),
-            history_keep_ns=0 if history is None else history.keep_ns,
-            history_max_bytes=0 if history is None else history.max_bytes,
         )
-        if history is not None and history.compact:
-            limits = HistoryLimits(
-                keep_ns=history.keep_ns,
-                max_bytes=history.max_bytes,
-                aggregates_keep_ns=history.aggregates_keep_ns or 0,
-            )
-            self.journal.compact_history(limits, is_allowed=lambda: not is_on_probation())
+        self.history_limits: Final = ConfirmedLimits(
+            self.journal, site, AtomicFile(self.filesystem, self.directory / HISTORY_LIMITS), self.probation
+        )
+        self.recorded_tags: Final = RecordedTags(self.filesystem, self.directory)
 
     @property
     def min_buffer_bytes(self) -> int:
@@ -148,7 +142,9 @@ class Store(Part):
         self._lock_state()
         self.ownerless.open()
         self.journal.register(layouts)
+        self.history_limits.load()
         recovery = self.journal.open()
+        self.history_limits.save()
         self._record_first_epoch()
         for message in recovery.messages:
             _log.warning("recovered", extra={"found": message})

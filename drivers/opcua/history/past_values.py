@@ -5,13 +5,17 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 from typing import Final, NamedTuple
 
-from drivers.opcua.quality import data_value
+import msgspec
+
+from drivers.opcua.quality import as_type, data_value
 from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.client.history_pages import query_page
 from gateway.core.driver import PastValues
 from gateway.core.history import HistoryQuery, Page
+from gateway.core.past_points import is_superseded
+from gateway.core.quality import BAD
 from gateway.core.samples import Gap, Sample
 from gateway.pipeline.journal.historian import LIMIT_MAX, HistoryError
 
@@ -45,11 +49,13 @@ class HistoryReader:
             after=after,
         )
         try:
-            return await query_page(self._history, query)
+            page = await query_page(self._history, query)
         except TimeoutError as error:
             raise SubscriptionError(StatusCode.BadTooManyOperations) from error
         except HistoryError as error:
             raise SubscriptionError(StatusCode.BadUnexpectedError) from error
+        rows = [_for_node(row) if isinstance(row, Sample) else row for row in page.rows]
+        return msgspec.structs.replace(page, rows=rows)
 
     async def pages(self, from_ns: int, to_ns: int) -> AsyncIterator[list[Sample | Gap]]:
         """Yield all rows in the order of recording, a page at a time. Raises `SubscriptionError`."""
@@ -107,7 +113,9 @@ class HistoryReader:
         if isinstance(row, Gap):
             at_ns = row_time(row)
             return DataValue(None, StatusCode.BadDataLost, at_ns, at_ns)
-        value = data_value(self._tag.type, row.value, row.quality, row.time_ns, row.received_ns)
+        value = data_value(
+            self._tag.type, as_type(self._tag.type, row.value), row.quality, row.time_ns, row.received_ns
+        )
         return value._replace(source_time_ns=row.time_ns)
 
 
@@ -119,6 +127,11 @@ def time_of(value: DataValue) -> int:
 def row_time(row: Sample | Gap) -> int:
     """Return the time of a value, or the start of a gap."""
     return min(row.from_ns, row.to_ns) if isinstance(row, Gap) else row.time_ns
+
+
+def _for_node(sample: Sample) -> Sample:
+    """Make a value bad if it has an earlier type or unit, because a node has only one of each."""
+    return msgspec.structs.replace(sample, value=None, quality=BAD) if is_superseded(sample.point) else sample
 
 
 def _rows(page: Page) -> list[Sample | Gap]:

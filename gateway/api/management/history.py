@@ -18,6 +18,7 @@ from gateway.core.float32 import shortest_floats
 from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, Page
 from gateway.core.history import HistoryQuery as Question
+from gateway.core.past_points import PastPoint, is_superseded, series_of
 from gateway.core.role import Role
 from gateway.pipeline.journal.historian import LIMIT_MAX
 from gateway.pipeline.views.history import HistoryQueryError, HistorySource, build_query
@@ -62,6 +63,9 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     high: list[float | None] = []
     # pairs of step index and share of good values, for steps that are only partly good
     partly: list[float] = []
+    type: str = ""  # only if the tag was removed or has changed
+    # earlier units, or types, of values in the range that cannot be converted and are omitted
+    omitted: list[str] = []
 
 
 class HistoryColumns(msgspec.Struct, frozen=True, kw_only=True):
@@ -177,8 +181,13 @@ def _parse_time(field: str, text: str, now_ns: int) -> int:
 
 def _series(name: str, rows: Sequence[Bucket], begin_ms: int, step: int, steps: int) -> Series:
     tag_rows = [row for row in rows if row.point.name == name]
+    kinds = {id(row.point): row.point for row in tag_rows}
+    current = [series_of(point) for point in kinds.values() if not is_superseded(point)][-1:]
+    others = {key: point for key, point in kinds.items() if series_of(point) not in current}
+    omitted = sorted({point.unit or f"{point.type.value} without a unit" for point in others.values()})
+    tag_rows = [row for row in tag_rows if id(row.point) not in others]
     if not tag_rows:
-        return Series(name=name)
+        return Series(name=name, omitted=omitted)
     low: list[float | None] = [None] * steps
     high: list[float | None] = [None] * steps
     partly: list[float] = []
@@ -198,6 +207,8 @@ def _series(name: str, rows: Sequence[Bucket], begin_ms: int, step: int, steps: 
         low=_round_for_chart(low, finest),
         high=_round_for_chart(high, finest),
         partly=partly,
+        type=point.type.value if isinstance(point, PastPoint) else "",
+        omitted=omitted,
     )
 
 

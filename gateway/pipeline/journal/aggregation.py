@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Final, TypeAlias
 
 from gateway.core.history import Moment
+from gateway.core.past_points import PastPoint, series_of
 from gateway.core.point import Point
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.core.time_functions import FUNCTIONS
@@ -26,6 +27,7 @@ from gateway.pipeline.journal.lane_scan import LaneScan
 from gateway.pipeline.journal.parts import IndexedSegments, Part, parts_before, parts_spanning
 from gateway.pipeline.journal.query_cache import LastValues, QueryCache
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
+from gateway.pipeline.journal.series_tracks import SeriesTracks
 
 LOOK_BACK_BYTES_MAX: Final = 64 << 20  # limit of the search for initial values; beyond it they are unknown
 
@@ -79,21 +81,23 @@ class LaneAggregation:
         self._last: dict[str, Sample] | None = None
         self._carried: dict[str, list[Sample]] = {}  # earlier samples that counters continue from, by point
 
-    def feed(self, tracks: dict[str, Track]) -> Generator[None, None, None]:
+    def feed(self, series: SeriesTracks) -> Generator[None, None, None]:
         """Feed the lane's samples within the spans to the tracks."""
-        spans, runs = self._spans, self._runs
+        spans, runs, tracks = self._spans, self._runs, series.active
         lane_tracks: dict[str, Track] = {}
         epoch = first_epoch(runs, spans.from_ns)
         yield from self._find_carried(tracks)
         initial = [] if epoch is None else (yield from self._look_back(epoch))
         for sample in initial:
             track = tracks.setdefault(sample.point.name, self._new_track(sample.point))
+            if series_of(track.point) != series_of(sample.point):
+                track = self._switch(series, sample)
             lane_tracks[sample.point.name] = track
             track.start(sample)
             track.since_ns = LONG_AGO_NS
         if epoch is not None:
             self._start_tracking(initial)
-        distinct, track_for = DuplicateFilter(), partial(self._track_for, tracks, lane_tracks)
+        distinct, track_for = DuplicateFilter(), partial(self._track_for, series, lane_tracks)
         for item in self._read(tracks):
             if item is None:
                 yield
@@ -126,21 +130,28 @@ class LaneAggregation:
             yield from self._scan.read_series(part, hourly)
         yield self._scan.end(self._spans.to_ns)
 
-    def _track_for(self, tracks: dict[str, Track], lane_tracks: dict[str, Track], sample: Sample) -> Track:
+    def _track_for(self, series: SeriesTracks, lane_tracks: dict[str, Track], sample: Sample) -> Track:
         """Return the track to add a sample to, after ending its value from an earlier run."""
-        name = sample.point.name
+        name, tracks = sample.point.name, series.active
         track = tracks.get(name)
         if track is None:
             track = tracks[name] = self._new_track(sample.point)
             track.since_ns = self._low_ns(sample.key[:2])
         elif name not in lane_tracks:
             track.since_ns = min(track.since_ns, self._low_ns(sample.key[:2]))
+        if sample.point is not track.point:
+            if series_of(sample.point) != series_of(track.point):
+                track = self._switch(series, sample)
+            track.point = sample.point
         lane_tracks[name] = track
         if track.held is not None and track.held.key[0] != sample.key[0]:
             track.hold_until(run_end_ns(track.held, self._runs))
-        if sample.time_ns <= self._spans.from_ns and not (track.held and is_late(track.held, sample)):
-            track.point = sample.point  # reading starts before the spans, when the unit may have been another
         return track
+
+    def _switch(self, series: SeriesTracks, sample: Sample) -> Track:
+        """End a tag's current value where its type or unit changes, and return the track that continues."""
+        self._end_values([series.active[sample.point.name]], sample.time_ns)
+        return series.switch(sample.point, self._new_track)
 
     def _end_values(self, tracks: Iterable[Track], at_ns: int) -> None:
         """End the current values where damage starts, or with their run if that ended earlier."""
@@ -197,7 +208,8 @@ class LaneAggregation:
             spans, point, self._functions, continues=self._continues, counted_until=self._counted_until
         )
         for sample in self._carried.get(point.name, ()):
-            track.add_prior_value(sample.value)
+            if series_of(sample.point) == series_of(point):
+                track.add_prior_value(sample.value)
         return track
 
     def _low_ns(self, position: Position) -> int:
@@ -301,6 +313,14 @@ def segments_for_range(
     first = next(parts_before(segments, parts, from_ns), None)
     relevant = ([] if first is None else [first[0]]) + parts
     return list({part.segment.index: (part.segment, part.places) for part in relevant}.values())
+
+
+def value_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:
+    """Return until when a tag's last sample holds: to the end of its run, or until the tag was removed."""
+    end_ns, point = run_end_ns(sample, runs), sample.point
+    if isinstance(point, PastPoint) and point.removed_ns is not None and sample.time_ns <= point.removed_ns:
+        return min(end_ns, point.removed_ns)
+    return end_ns
 
 
 def run_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:

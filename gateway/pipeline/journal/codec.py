@@ -179,6 +179,7 @@ class _LayoutNames(msgspec.Struct, array_like=True, gc=False):
     scan: str
     attributes: msgspec.Raw
     points: list[_PointName]
+    uids: Uids = NO_UIDS
 
 
 class _LayoutOfStructures(msgspec.Struct, array_like=True, frozen=True):
@@ -433,13 +434,16 @@ def _around_device_names(shared: SharedPoints) -> list[bytes]:
 
 
 def layout_devices(content: bytes) -> tuple[str, ...]:
-    """Return the devices of an encoded layout's points. Raises `msgspec.DecodeError`."""
-    return tuple(dict.fromkeys([point.device for point in _decode_names(content).points]))
+    """Return the names and identities of an encoded layout's devices. Raises `msgspec.DecodeError`."""
+    layout = _decode_names(content)
+    names = [point.device for point in layout.points]
+    return tuple(dict.fromkeys([*names, layout.uids.device] if layout.uids.device else names))
 
 
-def layout_names(content: bytes) -> frozenset[str]:
-    """Return `device/tag` of an encoded layout's points. Raises `msgspec.DecodeError`."""
-    return frozenset([f"{point.device}/{point.tag}" for point in _decode_names(content).points])
+def layout_identities(content: bytes) -> frozenset[str]:
+    """Return the identities of an encoded layout's points. Raises `msgspec.DecodeError`."""
+    layout = _decode_names(content)
+    return frozenset([layout.uids.identity(point.device, point.tag) for point in layout.points])
 
 
 def encode_definition(content: bytes, config_version: str) -> tuple[bytes, bytes]:

@@ -13,6 +13,7 @@ import msgspec
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, HistoryQuery, Page
+from gateway.core.past_points import PastNames
 from gateway.core.point import Point, ValueType
 from gateway.core.samples import Gap, Key, Sample
 from gateway.core.time_spans import BOOLEAN_FUNCTIONS
@@ -24,11 +25,11 @@ from gateway.pipeline.journal.aggregation import (
     LaneAggregation,
     first_epoch,
     read_parts,
-    run_end_ns,
     segments_for_range,
+    value_end_ns,
 )
 from gateway.pipeline.journal.boots import Boot
-from gateway.pipeline.journal.buckets import Spans, Track
+from gateway.pipeline.journal.buckets import Spans
 from gateway.pipeline.journal.distinct import DuplicateFilter
 from gateway.pipeline.journal.expired_values import (
     expired_until_ns,
@@ -50,6 +51,7 @@ from gateway.pipeline.journal.parts import (
 )
 from gateway.pipeline.journal.query_cache import PageKey, QueryCaches
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
+from gateway.pipeline.journal.series_tracks import SeriesTracks, buckets_of
 
 LIMIT_MAX: Final = 10_000  # maximum number of rows in a page
 # read limit for a page of raw values; the page ends early when it is reached
@@ -98,6 +100,10 @@ class Historian:
         self._corrected_indexes: OrderedDict[
             tuple[str, int], tuple[SegmentIndex, tuple[Boot, ...], SegmentIndex]
         ] = OrderedDict()
+
+    def use_names(self, names: PastNames) -> None:
+        """Show the values of later pages with these names and units, instead of the recorded ones."""
+        self._query_caches = QueryCaches(names)
 
     def query(self, query: HistoryQuery, now: RunningEpoch) -> Pages:
         """Return a generator that computes one page. Its steps raise `HistoryError` and `StorageError`."""
@@ -245,7 +251,7 @@ class Historian:
             # A client that requests a second page will want the rest, so compute several in one pass.
             count = _spans_per_pass(all_spans, of_page, runs)
         spans = Spans(from_ns, all_spans.bounds(count - 1)[1], every_ns, query.calendar)
-        tracks: dict[str, Track] = {}
+        tracks = SeriesTracks()
         for lane in self._lanes:
             yield from LaneAggregation(
                 lane.name,
@@ -261,20 +267,20 @@ class Historian:
                 continues=query.continues or not query.own_ns,
                 counted_until=query.counted_until,
             ).feed(tracks)
-        _check_types(query, [track.point for track in tracks.values()])
-        for track in tracks.values():
+        _check_types(query, [track.point for group in tracks.by_tag() for track in group])
+        for track in tracks.active.values():
             if track.held is not None:
-                track.hold_until(run_end_ns(track.held, runs))
+                track.hold_until(value_end_ns(track.held, runs))
         pages: dict[PageKey, tuple[Sequence[Bucket], str]] = {}
         after = query.after
-        ordered = [track for _name, track in sorted(tracks.items()) if track.has_data or not query.own_ns]
+        ordered = tracks.current_with_data() if query.own_ns else tracks.by_tag()
         for first in range(0, count, of_page):
             last = min(first + of_page, count)
             end_ns = all_spans.bounds(last - 1)[1]
-            page_tracks = [track for track in ordered if track.since_ns < end_ns or count <= of_page]
+            groups = [group for group in ordered if group[-1].since_ns < end_ns or count <= of_page]
             # With `own_ns`, each track has its own first and last span.
             bounds = {index: None if query.own_ns else spans.bounds(index) for index in range(first, last)}
-            rows = [track.bucket(index, edges) for index, edges in bounds.items() for track in page_tracks]
+            rows = [row for span in bounds.items() for group in groups for row in buckets_of(group, *span)]
             key = msgspec.structs.replace(key, after=after)
             after = "" if last == all_spans.count else str(end_ns)
             pages[key] = rows, after

@@ -422,9 +422,7 @@ class Journal:
 
         Only the historian can read a compacted segment; a `Reader` finds only its undelivered records.
         """
-        self.set_history_limits(
-            keep_ns=max(limits.keep_ns, limits.aggregates_keep_ns), max_bytes=limits.max_bytes
-        )
+        self.set_history_limits(keep_ns=limits.longest_ns, max_bytes=limits.max_bytes)
         assert self.retention is not None
         self.retention.keeps_aggregates = bool(limits.aggregates_keep_ns)
         self.compactor = Compactor(

@@ -11,6 +11,7 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 
 from gateway.core.batch import Batch, Cause
+from gateway.core.past_points import PastPoint
 from gateway.core.point import Layout
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File, FileSystem
@@ -311,6 +312,7 @@ def samples(batch: Batch, pick: SelectedColumns) -> list[Sample]:
     picked: list[Sample] = []
     for row, order, point in rows:
         time_ns = source[row] if isinstance(source, tuple) else source
+        conversion = point.conversion if type(point) is PastPoint else None
         picked.append(
             Sample(
                 key=(batch.epoch, batch.seq, order),
@@ -319,7 +321,7 @@ def samples(batch: Batch, pick: SelectedColumns) -> list[Sample]:
                 is_device_time=time_ns is not None,
                 received_ns=received_ns,
                 monotonic_ns=batch.monotonic_ns,
-                value=values[row],
+                value=values[row] if conversion is None else conversion.of_value(values[row]),
                 quality=quality[row] if isinstance(quality, tuple) else quality,
                 time_quality=time_quality[row] if isinstance(time_quality, tuple) else time_quality,
                 missing=missing[row] if isinstance(missing, tuple) else missing,

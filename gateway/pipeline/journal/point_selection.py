@@ -7,6 +7,7 @@ from functools import cache, partial
 from typing import Final, TypeAlias
 
 from gateway.core.history import HistoryQuery
+from gateway.core.past_points import PastNames
 from gateway.core.point import Layout, Point, TemplatePoints
 from gateway.pipeline.journal.codec import Layouts
 from gateway.pipeline.journal.columnar.window import Window
@@ -18,8 +19,10 @@ SelectedColumns: TypeAlias = tuple[tuple[int, Point], ...]
 class PointSelection:
     """The points of a query, with what has been looked up for them. All pages of the query share it."""
 
-    def __init__(self, query: HistoryQuery, layouts: Layouts) -> None:
-        self.wants_device: Final = query.wanted_device or (lambda _device: True)
+    def __init__(self, query: HistoryQuery, layouts: Layouts, names: PastNames | None = None) -> None:
+        """Without `names`, points appear as they were recorded."""
+        self._names: Final = names
+        self._wants_device: Final = query.wanted_device or (lambda _device: True)
         self.by_digest: Final[dict[bytes, SelectedColumns]] = {}  # for the layouts of columnar segments
         self.windows: Final[dict[str, Window]] = {}  # the columnar samples that were decoded last, by lane
         wanted_tags: Callable[[str], Callable[[str], object]] = query.wanted_tags or (
@@ -28,6 +31,10 @@ class PointSelection:
         self._wanted_tags = cache(wanted_tags)
         self._layouts = layouts
         self._by_layout: dict[Layout, SelectedColumns] = {}
+
+    def wants_device(self, stored: str) -> bool:
+        """Return False only if the layouts with this device name or identity need not be read."""
+        return any(map(self._wants_device, (stored,) if self._names is None else self._names.devices(stored)))
 
     def of_content(self, content: bytes) -> tuple[Layout, SelectedColumns]:
         """Return a stored layout and its requested columns. Raises `msgspec.DecodeError` or `ValueError`."""
@@ -38,12 +45,14 @@ class PointSelection:
         return layout, columns
 
     def _select(self, layout: Layout) -> SelectedColumns:
-        points, tags_of = layout.points, self._wanted_tags
-        if not isinstance(points, TemplatePoints):
-            columns = [column for column, point in enumerate(points) if tags_of(point.device)(point.tag)]
-        elif self.wants_device(layout.device):  # lazy points: create only the requested ones
-            is_wanted = tags_of(layout.device)
-            columns = [column for tag, column in layout.index.items() if is_wanted(tag)]
-        else:
-            columns = []
-        return tuple([(column, points[column]) for column in columns])
+        points, names = layout.points, self._names
+        if isinstance(points, TemplatePoints) and not (
+            self.wants_device(layout.device) or (layout.uids.device and self.wants_device(layout.uids.device))
+        ):
+            return ()
+        selected = []
+        for column, point in enumerate(layout.declared_points):  # create only the requested lazy points
+            device, tag = names.name(layout, point) if names else (point.device or layout.device, point.tag)
+            if self._wanted_tags(device)(tag):
+                selected.append((column, names.point(layout, points[column]) if names else points[column]))
+        return tuple(selected)

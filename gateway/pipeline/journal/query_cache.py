@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.history import Bucket, Calendar, HistoryQuery, PointPredicate
+from gateway.core.past_points import PastNames
 from gateway.core.samples import Sample
 from gateway.core.time_functions import FunctionCall
 from gateway.disk.record import Position
@@ -107,13 +108,16 @@ class QueryCache:
 class QueryCaches:
     """An LRU cache of the lookups of recent queries that have more pages."""
 
-    def __init__(self) -> None:
+    def __init__(self, names: PastNames | None = None) -> None:
+        self._names = names
         self._layouts = Layouts()  # a separate instance, because the journal's belongs to other threads
         self._caches: OrderedDict[PointPredicate, QueryCache] = OrderedDict()
 
     def for_query(self, query: HistoryQuery) -> QueryCache:
         """Return the cache for the query's selection of points. All pages of a query share it."""
-        cache = self._caches.pop(query.wanted, None) or QueryCache(PointSelection(query, self._layouts))
+        cache = self._caches.pop(query.wanted, None) or QueryCache(
+            PointSelection(query, self._layouts, self._names)
+        )
         for other in self._caches.values():  # a client may never request its next page
             other.selection.windows.clear()
         self._caches[query.wanted] = cache

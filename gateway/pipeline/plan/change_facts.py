@@ -14,6 +14,7 @@ from gateway.pipeline.plan.calculation_changes import calculation_facts
 from gateway.pipeline.plan.changed_names import other_names
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.consumers import delivery_facts
+from gateway.pipeline.plan.history_facts import history_facts
 from gateway.pipeline.plan.limit_changes import limit_facts
 from gateway.pipeline.plan.retained_changes import retaining_rules
 
@@ -45,6 +46,7 @@ def _feature_facts(feature: InstalledFeature, compiled: Compiled) -> Iterator[ms
 def _facts(compiled: Compiled) -> Iterator[msgspec.Struct | None]:
     """Yield what each owner of state needs besides the outline. Facts are stored, so they hold no secret."""
     yield delivery_facts(compiled.site)
+    yield history_facts(compiled.site)
     yield retaining_rules(compiled.site)
     yield calculation_facts(compiled)
     yield limit_facts(compiled)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from gateway.config.model import uid_of
 from gateway.config.models import ServerLink
 from gateway.config.server_events import event_point, server_events
 from gateway.config.site import Site
+from gateway.core.identity import Uids
 from gateway.core.point import Layout, Point
 
 
@@ -21,7 +23,13 @@ def note_layouts(site: Site, previous: Iterable[Layout]) -> Iterator[Layout]:
     for link in site.links.values():
         model = link.model
         if site.journal.history is not None and isinstance(model, ServerLink) and model.records_events:
-            point = event_point(link.name)
-            yield before.get((point,)) or Layout(device=point.device, scan="", points=[point])
+            point, uids = (
+                event_point(link.name),
+                Uids(event_point(uid_of(model)).device if uid_of(model) else ""),
+            )
+            layout = before.get((point,))
+            if layout is None or layout.uids != uids:
+                layout = Layout(device=point.device, scan="", points=[point], uids=uids)
+            yield layout
     for point in dict.fromkeys(rule.point for rule in site.events):
         yield before.get((point,)) or Layout(device=point.device, scan="", points=[point])

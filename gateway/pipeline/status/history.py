@@ -15,11 +15,14 @@ from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import StorageError
 from gateway.core.formatting import rfc3339
 from gateway.core.history import HistoryQuery, Page
-from gateway.core.service import Service
+from gateway.core.removal import name_list
+from gateway.core.service import HEALTHY, Service, ServiceHealth
+from gateway.disk.ownerless import KEEP_DAYS
 from gateway.pipeline.journal.historian import HistoryError, Pages, RunningEpoch
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.plan.subscriptions import LANES
+from gateway.pipeline.status.recorded_tags import ConfiguredTags, RecordedTags
 from gateway.pipeline.views.source import HistoryStatus
 
 _log = logging.getLogger("gateway.history")
@@ -38,6 +41,7 @@ QUERIES: Final = Bound(
 COMMIT_NS_MAX: Final = 1_000_000_000  # how long a query waits for earlier values to be committed
 COMMIT_POLL_S: Final = 0.005
 STEPS_PER_SLICE: Final = 4  # chunks read before switching to another query
+NOTICE_NS: Final = KEEP_DAYS * 86_400_000_000_000  # how long health names the history of a renamed tag
 
 
 class HistoryService(Service[JournalSection]):
@@ -51,6 +55,39 @@ class HistoryService(Service[JournalSection]):
         self._running: set[_RunningQuery] = set()
         self.refused = 0
         self._steps = 0  # completed by the worker thread
+        self._left_behind: dict[str, int] = {}  # identities that a rename has dropped, and since when
+
+    def use_tags(self, tags: ConfiguredTags, file: RecordedTags) -> None:
+        """Answer all later queries with the names and units of a new configuration."""
+        now_ns, is_kept = self._clock.wall_ns(), self._journal.retention is not None
+
+        def update() -> dict[str, int]:
+            lineage = file.update(tags, now_ns, may_create=is_kept)
+            self._historian.use_names(tags.names(lineage))
+            return {
+                name: tag.removed_ns for name, tag in lineage.removed.items() if tag.successor and is_kept
+            }
+
+        def done(left_behind: dict[str, int]) -> None:
+            self._left_behind = left_behind
+
+        self._worker.submit(
+            update,
+            done=done,
+            failed=lambda error: _log.error("cannot relate the history to the current tags", exc_info=error),
+        )
+
+    def health(self) -> ServiceHealth:
+        """Return a notice if the history of a renamed tag has not followed it."""
+        since_ns = self._clock.wall_ns() - NOTICE_NS
+        names = [name for name, removed_ns in self._left_behind.items() if removed_ns > since_ns]
+        if not names:
+            return HEALTHY
+        notice = (
+            f"history without an owner, kept until it expires: {name_list(names)}. After a rename, add"
+            " `uid: OLD-NAME` to the renamed entry"
+        )
+        return ServiceHealth(notices=(notice,), names_itself=True)
 
     def components(self) -> tuple[Component, ...]:
         """Return the service, which stalls if its thread hangs on the disk."""

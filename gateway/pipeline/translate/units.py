@@ -10,6 +10,7 @@ import math
 from fractions import Fraction
 from typing import Final
 
+from gateway.core.past_points import Conversion
 from gateway.pipeline.translate.errors import did_you_mean
 
 _INCH: Final = Fraction("0.0254")
@@ -74,19 +75,27 @@ class UnitError(ValueError):
         super().__init__(f"{key}: found {found}, expected {expected}")
 
 
+def linear_conversion(source: str, target: str) -> Conversion | None:
+    """Return the conversion between two units, or None unless both are known units of one quantity."""
+    units = next((units for units in QUANTITIES.values() if source in units), {})
+    if target not in units:
+        return None
+    factor, offset = units[source]
+    slope, shift = factor / units[target][0], (offset - units[target][1]) / units[target][0]
+    divisor = math.lcm(slope.denominator, shift.denominator)
+    return Conversion(int(slope * divisor), int(shift * divisor), divisor)
+
+
 def conversion(source: str, target: str) -> str:
     """Return the expression that converts `value` from one unit to another. Raises `UnitError`."""
     units = _units_of_same_quantity("from", source)
-    if target not in units:
+    if (linear := linear_conversion(source, target)) is None:
         _units_of_same_quantity("to", target)
         raise UnitError("to", f"{target!r} for {source!r}", f"one of {', '.join(units)}")
-    (factor, offset), (other, other_offset) = units[source], units[target]
-    slope, shift = factor / other, (offset - other_offset) / other
-    # divide only once, so that 122 °F is exactly 50 °C
-    divisor = math.lcm(slope.denominator, shift.denominator)
-    text = "value" if slope * divisor == 1 else f"value * {slope * divisor}"
+    factor, shift, divisor = linear
+    text = "value" if factor == 1 else f"value * {factor}"
     if shift:
-        text += f" {'+' if shift > 0 else '-'} {abs(shift) * divisor}"
+        text += f" {'+' if shift > 0 else '-'} {abs(shift)}"
     if divisor == 1:
         return text
     return f"({text}) / {divisor}" if shift else f"{text} / {divisor}"

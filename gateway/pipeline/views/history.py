@@ -17,6 +17,7 @@ from gateway.config.zones import load_zone
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, HistoryQuery, Page
+from gateway.core.past_points import is_superseded
 from gateway.core.point import INTERNAL_PREFIX, ValueType
 from gateway.core.quality import BAD, GOOD, PARTIAL, SPAN_START, UNCERTAIN, describe, is_bad
 from gateway.core.samples import Gap, Sample
@@ -53,6 +54,8 @@ class ValueRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=
     missing: int = 0  # values of this point dropped from the journal just before this one, to save space
     e: int  # epoch and sequence number: the recording order, as also sent in messages
     n: int
+    # set if the values cannot be converted to the tag's current type and unit
+    recorded_type: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class GapRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="gap"):
@@ -86,6 +89,8 @@ class SpanRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="
     more: dict[str, bool | int | float | None] | msgspec.UnsetType = msgspec.UNSET
     # quality of the aggregates, by the same rules as for a window
     quality: str | msgspec.UnsetType = msgspec.UNSET
+    # set if the values cannot be converted to the tag's current type and unit
+    recorded_type: str | msgspec.UnsetType = msgspec.UNSET
 
 
 Row: TypeAlias = ValueRow | GapRow | SpanRow
@@ -308,6 +313,7 @@ def _rows(rows: Sequence[Sample | Gap | Bucket], functions: Sequence[FunctionCal
                 quality=_quality(functions, row)
                 if functions or row.has_nan or not is_complete
                 else _GOOD_TEXT,
+                recorded_type=point.type.value if is_superseded(point) else msgspec.UNSET,
             )
         )
     return formatted
@@ -330,4 +336,5 @@ def _raw_row(row: Sample | Gap) -> Row:
         missing=row.missing,
         e=row.key[0],
         n=row.key[1],
+        recorded_type=row.point.type.value if is_superseded(row.point) else msgspec.UNSET,
     )

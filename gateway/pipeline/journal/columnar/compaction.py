@@ -175,7 +175,7 @@ def _interleaved_layouts(layouts: dict[bytes, list[tuple[ColumnarReader, LayoutE
         for digest in digests:
             reader, layout = layouts[digest][0]
             if slabs := [slab for _, entry in layouts[digest] for slab in slabs_of(entry)]:
-                names = codec.layout_names(reader.read(layout.definition))
+                names = codec.layout_identities(reader.read(layout.definition))
                 ranges[digest] = slabs[0].first, slabs[-1].last, names
         interleaved = interleaved_names(list(ranges.values()))
         shared |= {digest for digest, (_, _, names) in ranges.items() if not names.isdisjoint(interleaved)}

@@ -25,6 +25,19 @@ class HistoryLimits(msgspec.Struct, frozen=True, kw_only=True):
     max_bytes: int
     aggregates_keep_ns: int = 0  # 0: aggregates are deleted with their values
 
+    @property
+    def longest_ns(self) -> int:
+        """The age beyond which nothing is kept."""
+        return max(self.keep_ns, self.aggregates_keep_ns)
+
+    def at_least(self, other: HistoryLimits) -> HistoryLimits:
+        """Return limits that keep everything that these or the other ones keep."""
+        return HistoryLimits(
+            keep_ns=max(self.keep_ns, other.keep_ns),
+            max_bytes=max(self.max_bytes, other.max_bytes),
+            aggregates_keep_ns=max(self.aggregates_keep_ns, other.aggregates_keep_ns),
+        )
+
 
 class Candidate(msgspec.Struct, frozen=True):
     """A delivered segment."""

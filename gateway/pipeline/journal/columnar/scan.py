@@ -13,6 +13,7 @@ from typing import Final, TypeAlias
 import msgspec
 import zstandard
 
+from gateway.core.past_points import PastPoint
 from gateway.core.point import Point
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File
@@ -24,7 +25,13 @@ from gateway.pipeline.journal.columnar.file_format import SlabEntry, StoredGap
 from gateway.pipeline.journal.columnar.file_reader import ColumnarReader, DamagedRecordError
 from gateway.pipeline.journal.columnar.overlaps import interleaved_names
 from gateway.pipeline.journal.columnar.runs import find_breaks
-from gateway.pipeline.journal.columnar.selection import SelectedSlab, SelectedSlabs, gap_of, select_slabs
+from gateway.pipeline.journal.columnar.selection import (
+    SelectedSlab,
+    SelectedSlabs,
+    gap_of,
+    select_slabs,
+    without_covered,
+)
 from gateway.pipeline.journal.columnar.slab import Slab
 from gateway.pipeline.journal.columnar.window import Window
 from gateway.pipeline.journal.parts import Part
@@ -132,7 +139,7 @@ class ColumnarScan:
         after, upto = part.chunk.after, part.upto
         with self._reader(part) as reader:
             selected = self._select(reader, part)
-            slabs = [slab for slab in selected.slabs if slab.overlaps(after, upto)]
+            slabs = without_covered([slab for slab in selected.slabs if slab.overlaps(after, upto)])
             names = [frozenset([point.name for _, point in slab.columns]) for slab in slabs]
             if selected.gaps:  # they apply to all points at once, so the order of all records matters
                 shared = set[str]().union(*names)
@@ -287,7 +294,7 @@ class ColumnarScan:
 
 
 def _slices(slab: Slab, columns: SelectedColumns, after: Position, upto: Position) -> Iterator[Series]:
-    """Yield the samples of each column in (after, upto], if there are any."""
+    """Yield the samples of each column in (after, upto], if there are any. Converts the slab's units."""
     if not slab.columns:
         return
     low, high = slab.records.count_upto(after), slab.records.count_upto(upto)
@@ -295,4 +302,6 @@ def _slices(slab: Slab, columns: SelectedColumns, after: Position, upto: Positio
         if (column := slab.columns.get(number)) is not None:
             start, stop = bisect_left(column.records, low), bisect_left(column.records, high)
             if start < stop:
+                if isinstance(point, PastPoint) and point.conversion is not None:
+                    slab.convert(column, point.conversion)
                 yield Series(slab, number, point, start, stop)

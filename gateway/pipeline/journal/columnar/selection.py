@@ -61,6 +61,25 @@ def select_slabs(
     return selected
 
 
+def without_covered(slabs: list[SelectedSlab]) -> list[SelectedSlab]:
+    """Omit the columns that lie within a range for which the same tag has only hourly aggregates.
+
+    They were recorded under a temporary identity, and the aggregates can no longer be split to insert them.
+    """
+    if all(slab.entry.values for slab in slabs):
+        return slabs
+    covered: dict[str, Position] = {}
+    remaining = []
+    for slab in slabs:
+        columns = tuple(
+            [item for item in slab.columns if covered.get(item[1].name, (0, 0)) < slab.entry.last]
+        )
+        if not slab.entry.values:
+            covered.update((point.name, slab.entry.last) for _, point in columns)
+        remaining.append(SelectedSlab(slab.entry, columns))
+    return remaining
+
+
 def gap_of(entry: SlabEntry) -> StoredGap:
     """Return the gap that an unreadable slab leaves."""
     (epoch, seq), (last_epoch, last_seq) = entry.first, entry.last

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from gateway.core.batch import Cause
+from gateway.core.past_points import Conversion
 from gateway.core.point import Point
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, GOOD, SPAN_START, Quality
 from gateway.core.samples import Sample
@@ -156,6 +157,22 @@ class Slab:
             return received
         pairs = zip(received, column.details[start:stop], strict=True)
         return [time_ns if details.source_ns is None else details.source_ns for time_ns, details in pairs]
+
+    def convert(self, column: Column, conversion: Conversion) -> None:
+        """Convert a column's values and precomputed aggregates to another unit."""
+        column.values = list(map(conversion.of_value, column.values[:]))
+        times = self.times_ns(column) if column.elided else []
+        factor, offset, divisor = conversion
+        column.elided = {
+            index: Elided(
+                part.omitted,
+                conversion.of_number(part.minimum),
+                conversion.of_number(part.maximum),
+                (part.area * factor + offset * (times[index + 1] - times[index])) / divisor,
+                part.area_error * factor / divisor,
+            )
+            for index, part in column.elided.items()
+        }
 
     def bounds_ns(self) -> tuple[int, int]:
         """Return a lower and an upper bound for the timestamps of all samples."""

@@ -73,7 +73,7 @@ class Transposition:
     def _define(self, entry: Entry) -> None:
         try:
             layout_id, content, version = codec.decode_definition(entry.body)
-            size = len(codec.layout_names(content))
+            size = len(codec.layout_identities(content))
             self._layouts[layout_id] = self._writer.add_layout(content), size, version
         except (msgspec.DecodeError, ValueError):
             return  # each record with this layout is reported

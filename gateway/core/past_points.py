@@ -1,0 +1,58 @@
+"""How recorded values appear after their tag was renamed, redefined or removed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple, Protocol
+
+from gateway.core.point import NUMBER_TYPES, Layout, Point, Value, ValueType
+
+
+class Conversion(NamedTuple):
+    """A change of unit. It divides only once, so that 122 °F is exactly 50 °C."""
+
+    factor: int
+    offset: int
+    divisor: int
+
+    def of_number(self, number: float) -> float:
+        """Return a number in the new unit."""
+        return (number * self.factor + self.offset) / self.divisor
+
+    def of_value(self, value: Value) -> Value:
+        """Return a value in the new unit, or unchanged if it is not a number."""
+        return self.of_number(value) if isinstance(value, int | float) else value
+
+
+class PastPoint(Point, frozen=True, kw_only=True):
+    """A recorded point that differs from the configured one. It has its tag's current name."""
+
+    conversion: Conversion | None = None  # from the stored values to `unit`
+    is_superseded: bool = False  # its values cannot be converted to the tag's current type and unit
+    removed_ns: int | None = None  # when the tag left the configuration
+
+
+class PastNames(Protocol):
+    """Relates stored layouts to the current configuration."""
+
+    def devices(self, stored: str) -> Iterable[str]:
+        """Return the devices under which the tags of a stored device name or identity can appear."""
+        ...
+
+    def name(self, layout: Layout, point: Point) -> tuple[str, str]:
+        """Return the device and tag under which one of a layout's `declared_points` appears."""
+        ...
+
+    def point(self, layout: Layout, point: Point) -> Point:
+        """Return one of a layout's `points` as it appears in results."""
+        ...
+
+
+def is_superseded(point: Point) -> bool:
+    """Return whether recorded values have a type or unit that cannot be converted to their tag's."""
+    return isinstance(point, PastPoint) and point.is_superseded
+
+
+def series_of(point: Point) -> tuple[str, str]:
+    """Return a key that is equal for those definitions of a tag whose values can be aggregated together."""
+    return point.unit, (ValueType.FLOAT if point.type in NUMBER_TYPES else point.type).value

@@ -1,0 +1,47 @@
+"""Keeps the aggregates of a tag apart where its type or unit changes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from gateway.core.history import Bucket
+from gateway.core.past_points import is_superseded, series_of
+from gateway.core.point import Point
+from gateway.pipeline.journal.buckets import Track
+
+
+class SeriesTracks:
+    """The tracks of one query: one for each series of each tag."""
+
+    def __init__(self) -> None:
+        self.active: Final[dict[str, Track]] = {}  # by name: the series of the latest sample
+        self._ended: Final[dict[str, dict[tuple[str, str], Track]]] = {}
+
+    def switch(self, point: Point, create: Callable[[Point], Track]) -> Track:
+        """Make a point's series the active one of its tag, and return its track."""
+        previous, ended = self.active[point.name], self._ended.setdefault(point.name, {})
+        ended[series_of(previous.point)] = previous
+        track = self.active[point.name] = ended.pop(series_of(point), None) or create(point)
+        track.since_ns = previous.since_ns
+        return track
+
+    def by_tag(self) -> list[list[Track]]:
+        """Return the tracks of each tag, ordered by name. The active one is the last."""
+        return [[*self._ended.get(name, {}).values(), track] for name, track in sorted(self.active.items())]
+
+    def current_with_data(self) -> list[list[Track]]:
+        """Like `by_tag`, but only the series that has the tag's current type and unit, if it has data."""
+        groups = ([track for track in group if not is_superseded(track.point)] for group in self.by_tag())
+        return [group[-1:] for group in groups if group and group[-1].has_data]
+
+
+def buckets_of(tracks: Sequence[Track], index: int, bounds: tuple[int, int] | None) -> list[Bucket]:
+    """Return a tag's rows for one span: one for each series with data in it, or else an empty one."""
+    if len(tracks) == 1:
+        return [tracks[0].bucket(index, bounds)]
+    rows = [track.bucket(index, bounds) for track in tracks]
+    with_data = [row for row in rows if row.count or row.not_good or row.good_ns]
+    return (
+        sorted(with_data, key=lambda row: (not is_superseded(row.point), series_of(row.point))) or rows[-1:]
+    )

@@ -1,0 +1,151 @@
+"""Stores the configured tags and their lineage with the journal, so that it can be read without a site."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.outlines import outline_of
+from gateway.config.site import Site
+from gateway.core.errors import StorageError
+from gateway.core.identity import Entry, Uids
+from gateway.core.outline import DeviceOutline, Outline, Succession, TagOutline
+from gateway.core.point import Layout, Point
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.views.history_names import HistoryNames
+from gateway.pipeline.views.tag_lineage import Lineage
+
+_log = logging.getLogger("gateway.history")
+
+FILE: Final = "history-tags"  # in the journal directory
+_NO_TAGS: Final = DeviceOutline("", "", "", {})
+
+
+class _Tags(msgspec.Struct, frozen=True):
+    """An outline in which the tags of a template occur once."""
+
+    links: tuple[Entry, ...] = ()
+    templates: list[dict[str, TagOutline]] = []
+    devices: dict[str, tuple[str, str, str, int]] = {}  # uid, link, station and template
+
+    def outline(self) -> Outline:
+        devices = {
+            name: DeviceOutline(uid, link, station, self.templates[template])
+            for name, (uid, link, station, template) in self.devices.items()
+        }
+        return Outline(links=self.links, devices=devices)
+
+
+class _Stored(msgspec.Struct, frozen=True, kw_only=True):
+    version: int = 1
+    digest: str = ""  # of the configuration that `tags` describes
+    tags: msgspec.Raw = msgspec.Raw(b"{}")  # `_Tags`, decoded only after a change
+    lineage: Lineage = Lineage()
+
+    def outline(self) -> Outline:
+        return msgspec.json.decode(self.tags, type=_Tags).outline()
+
+
+class ConfiguredTags:
+    """A snapshot of a configuration's layouts, which another thread can use."""
+
+    def __init__(self, site: Site, layouts: Iterable[Layout]) -> None:
+        self._site: Final = site
+        self._uids: Final[dict[str, Uids]] = {}
+        self._points: Final[dict[str, list[Sequence[Point]]]] = {}
+        self._shared: Final[dict[tuple[int, ...], dict[str, TagOutline]]] = {}
+        for layout in layouts:
+            if layout.uids or not layout.is_inner:
+                self._uids[layout.device] = layout.uids
+                self._points.setdefault(layout.device, []).append(layout.declared_points)
+
+    def names(self, lineage: Lineage) -> HistoryNames:
+        """Return the names for history queries."""
+        return HistoryNames(self._uids, cache(self._shared_tags), lineage)
+
+    def digest(self) -> str:
+        """Return a text that changes with `stored_form`, and is much quicker to compute."""
+        digest, seen = hashlib.sha256(self._site.version.encode()), set[tuple[int, ...]]()
+        for device, uids in self._uids.items():
+            key = self._template_of(device)
+            tags = None if key in seen else (self._points[device], uids.tags)
+            digest.update(msgspec.msgpack.encode((device, uids.device, tags)))
+            seen.add(key)
+        return digest.hexdigest()
+
+    def stored_form(self) -> _Tags:
+        """Return all tags with their addresses, including those that drivers add."""
+        outline, numbers = outline_of(self._site), dict[tuple[int, ...], int]()
+        stored = _Tags(outline.links)
+        for name, uids in self._uids.items():
+            device = outline.devices.get(name, _NO_TAGS)
+            number = numbers.setdefault((*self._template_of(name), id(device.tags)), len(numbers))
+            if number == len(stored.templates):
+                stored.templates.append(self._tags(name, device.tags))
+            stored.devices[name] = uids.device, device.link, device.station, number
+        return stored
+
+    def _template_of(self, device: str) -> tuple[int, ...]:
+        return (id(self._uids[device].tags), *map(id, self._points[device]))
+
+    def _shared_tags(self, device: str) -> dict[str, TagOutline]:
+        key = self._template_of(device)
+        if key not in self._shared:
+            self._shared[key] = self._tags(device, {})
+        return self._shared[key]
+
+    def _tags(self, device: str, addressed: Mapping[str, TagOutline]) -> dict[str, TagOutline]:
+        uids, tags = self._uids[device].tags, {}
+        for points in self._points[device]:
+            for point in points:
+                address = addressed[point.tag].address if point.tag in addressed else ""
+                tags[point.tag] = TagOutline(uids.get(point.tag, ""), address, point.type, point.unit)
+        return tags
+
+
+class RecordedTags:
+    """The file with the tags. Every method blocks."""
+
+    def __init__(self, filesystem: FileSystem, journal: Path) -> None:
+        self._file: Final = AtomicFile(filesystem, journal / FILE)
+        self._unsaved: _Stored | None = None
+
+    def names(self) -> HistoryNames | None:
+        """Return the names of the last active configuration, if they are stored. Raises `StorageError`."""
+        stored = self._file.read_json(_Stored, default=_Stored())
+        if not stored.digest:
+            return None
+        devices = stored.outline().devices
+        uids = {
+            name: Uids(device.uid, {tag: item.uid for tag, item in device.tags.items() if item.uid})
+            for name, device in devices.items()
+        }
+        return HistoryNames(uids, lambda name: devices[name].tags, stored.lineage)
+
+    def update(self, tags: ConfiguredTags, now_ns: int, *, may_create: bool) -> Lineage:
+        """Record the active configuration, and return the lineage. Disk errors are logged."""
+        try:
+            stored = self._unsaved or self._file.read_json(_Stored, default=_Stored())
+        except StorageError as error:
+            _log.warning("cannot read the earlier names of recorded tags", extra={"reason": str(error)})
+            stored, may_create = _Stored(), True
+        if (may_create or stored.digest) and (digest := tags.digest()) != stored.digest:
+            new, lineage = tags.stored_form(), stored.lineage
+            encoded = msgspec.Raw(msgspec.json.encode(new))
+            if stored.digest and encoded != stored.tags:
+                lineage = lineage.after(Succession(stored.outline(), new.outline()), now_ns)
+            stored = self._unsaved = _Stored(digest=digest, tags=encoded, lineage=lineage)
+        if self._unsaved is not None:
+            try:
+                self._file.write(msgspec.json.encode(stored))
+                self._unsaved = None
+            except StorageError as error:
+                _log.warning("cannot save the names of recorded tags", extra={"reason": str(error)})
+        return stored.lineage

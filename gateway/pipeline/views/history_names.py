@@ -1,0 +1,121 @@
+"""Gives recorded values the current name and unit of their tag."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from functools import cached_property
+from typing import Final
+
+import msgspec
+
+from gateway.core.identity import Identities, Uids
+from gateway.core.outline import TagOutline
+from gateway.core.past_points import PastPoint
+from gateway.core.point import NUMBER_TYPES, Layout, Point, ValueType
+from gateway.pipeline.translate.units import linear_conversion
+from gateway.pipeline.views.tag_lineage import Lineage, RemovedTag
+
+_REMOVED: Final = "-removed"  # appended to the name of a removed tag if another tag has that name
+
+
+class HistoryNames:
+    """Implements `PastNames` for one configuration. Use it on one thread."""
+
+    def __init__(
+        self, uids: Mapping[str, Uids], tags_of: Callable[[str], Mapping[str, TagOutline]], lineage: Lineage
+    ) -> None:
+        """`uids` has every configured device, and `tags_of` returns the tags of one of them."""
+        self._uids: Final = uids
+        self._identities: Final = Identities({name: item for name, item in uids.items() if item})
+        self._tags_of: Final = tags_of
+        self._lineage: Final = lineage
+
+    def devices(self, stored: str) -> Iterable[str]:
+        """Return the devices under which the tags of a stored device name or identity can appear."""
+        return (stored, self._device(stored, stored), *self._other_devices.get(stored, ()))
+
+    def name(self, layout: Layout, point: Point) -> tuple[str, str]:
+        """Return the device and tag under which a stored point appears."""
+        device, _, tag = self._resolve(layout, point)[0].partition("/")
+        return device, tag
+
+    def point(self, layout: Layout, point: Point) -> Point:
+        """Return a stored point with its tag's name, and in its unit if the values can be converted."""
+        name, now = self._resolve(layout, point)
+        removed_ns = now.removed_ns if isinstance(now, RemovedTag) else None
+        type_, unit = (point.type, point.unit) if now is None else (now.type, now.unit)
+        if (name, type_, unit, removed_ns) == (point.name, point.type, point.unit, None):
+            return point
+        device, _, tag = name.partition("/")
+        fields = msgspec.structs.asdict(point) | {"device": device, "tag": tag, "removed_ns": removed_ns}
+        if not is_convertible((point.type, point.unit), (type_, unit)):
+            return PastPoint(**fields, is_superseded=True)
+        if unit == point.unit:
+            return PastPoint(**fields)
+        return PastPoint(  # without the range, deadband and labels, which are in the recorded unit
+            device=device,
+            tag=tag,
+            type=ValueType.FLOAT,
+            unit=unit,
+            priority=point.priority,
+            conversion=linear_conversion(point.unit, unit),
+            removed_ns=removed_ns,
+        )
+
+    def _resolve(self, layout: Layout, point: Point) -> tuple[str, TagOutline | RemovedTag | None]:
+        if point.device and point.device != layout.device:
+            return point.name, None
+        identity = layout.identity(point.tag)
+        if (known := self._look_up(identity)) is not None:
+            return known
+        device = self._device(identity.partition("/")[0], layout.device)
+        return self._free_name(f"{device}/{point.tag}", self._removed_by_name), None
+
+    def _look_up(self, identity: str) -> tuple[str, TagOutline | RemovedTag] | None:
+        identity = self._lineage.merged.get(identity, identity)
+        name = self._identities.name_of(identity)
+        if name is not None and (tag := self._tag(name)) is not None:
+            return name, tag
+        removed = self._lineage.removed.get(identity)
+        return None if removed is None else (self._removed_names[identity], removed)
+
+    def _tag(self, name: str) -> TagOutline | None:
+        device, _, tag = name.partition("/")
+        return self._tags_of(device).get(tag) if device in self._uids else None
+
+    def _device(self, identity: str, last_name: str) -> str:
+        name = self._identities.name_of(identity)
+        return name if name is not None and name in self._uids else last_name
+
+    def _free_name(self, name: str, taken: Mapping[str, str]) -> str:
+        while name in taken or self._tag(name) is not None:
+            name += _REMOVED
+        return name
+
+    @cached_property
+    def _removed_by_name(self) -> dict[str, str]:
+        identities: dict[str, str] = {}
+        for identity, removed in reversed(self._lineage.removed.items()):
+            device, _, tag = removed.name.partition("/")
+            name = f"{self._device(identity.partition('/')[0], device)}/{tag}"
+            identities[self._free_name(name, identities)] = identity
+        return identities
+
+    @cached_property
+    def _removed_names(self) -> dict[str, str]:
+        return {identity: name for name, identity in self._removed_by_name.items()}
+
+    @cached_property
+    def _other_devices(self) -> dict[str, set[str]]:
+        devices: dict[str, set[str]] = {}
+        for identity in (*self._lineage.merged, *self._lineage.removed):
+            if (known := self._look_up(identity)) is not None:
+                devices.setdefault(identity.partition("/")[0], set()).add(known[0].partition("/")[0])
+        return devices
+
+
+def is_convertible(old: tuple[ValueType, str], new: tuple[ValueType, str]) -> bool:
+    """Return whether values of one type and unit continue in the same series as those of another."""
+    if old[0] in NUMBER_TYPES and new[0] in NUMBER_TYPES:
+        return old[1] == new[1] or linear_conversion(old[1], new[1]) is not None
+    return old == new

@@ -1,0 +1,77 @@
+"""What became of the identities that the history has recorded and the configuration no longer has."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from gateway.core.outline import Outline, Succession
+from gateway.core.point import ValueType
+
+_REMEMBERED: Final = 20_000  # the history of older entries appears as it was recorded
+
+
+class RemovedTag(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The last definition of a tag."""
+
+    name: str
+    type: ValueType
+    unit: str
+    removed_ns: int
+    successor: str = ""  # the identity that now has its address, after a rename without `uid`
+
+
+class Lineage(msgspec.Struct, frozen=True, kw_only=True):
+    """Past identities, oldest first. None of them is configured. This is a stored format."""
+
+    removed: dict[str, RemovedTag] = {}
+    merged: dict[str, str] = {}  # an identity that a tag had temporarily → the one that it returned to
+
+    def after(self, change: Succession, now_ns: int) -> Lineage:
+        """Return the lineage after a change of the configuration."""
+        old, new = _identities(change.old), _identities(change.new)
+        configured, previous = set(new.values()), set(old.values())
+        removed, merges, moves = dict(self.removed), dict[str, str](), dict[str, str]()
+        for name, identity in old.items():
+            if identity in configured or (tag := change.old.tag(name)) is None:
+                continue
+            now = change.tags.get(name, name)  # a calculated tag that gains a `uid` has no address to match
+            successor = "" if new.get(now, "") in previous else new.get(now, "")
+            earlier = self.removed.get(successor)
+            if earlier is not None and earlier.successor:
+                is_return = earlier.successor == identity
+            else:
+                is_return = now == name and (
+                    name in change.tags or _is_calculated_return(change, name, earlier)
+                )
+            if successor and is_return:
+                merges[identity] = successor
+            else:
+                moves[identity] = successor if name in change.tags else ""
+                removed[identity] = RemovedTag(name, tag.type, tag.unit, now_ns, moves[identity])
+        for identity, entry in self.removed.items():
+            if entry.successor in merges and merges[entry.successor] in self.removed:
+                merges[identity] = merges[entry.successor]
+            elif (moved := merges.get(entry.successor, moves.get(entry.successor))) is not None:
+                removed[identity] = msgspec.structs.replace(entry, successor=moved)
+        merged = {identity: merges.get(target, target) for identity, target in self.merged.items()} | merges
+        left = [item for item in removed.items() if item[0] not in configured and item[0] not in merged]
+        return Lineage(
+            removed=dict(left[-_REMEMBERED:]),
+            merged=dict([item for item in merged.items() if item[0] not in configured][-_REMEMBERED:]),
+        )
+
+
+def _is_calculated_return(change: Succession, name: str, earlier: RemovedTag | None) -> bool:
+    """Return whether a calculated tag has been given the identity of a removed tag."""
+    tags = change.old.tag(name), change.new.tag(name)
+    return earlier is not None and all(tag is not None and not tag.address for tag in tags)
+
+
+def _identities(outline: Outline) -> dict[str, str]:
+    return {
+        f"{device}/{name}": f"{item.uid or device}/{tag.uid or name}"
+        for device, item in outline.devices.items()
+        for name, tag in item.tags.items()
+    }
