@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.config.device_tags import per_template
-from gateway.config.outlines import outline_of
+from gateway.config.outlines import link_entry
 from gateway.config.site import DeviceSpec, Site, TagSpec
 from gateway.core.identity import Entry, match
 from gateway.core.point import INTERNAL_PREFIX
@@ -28,7 +28,7 @@ class FieldPoints:
     """Looks up the identities and places of one configuration. Nothing is computed before it is needed."""
 
     def __init__(self, site: Site) -> None:
-        self._site: Final = site.without_text()
+        self._link_specs: Final = site.links
         self.devices: Final = site.devices
         self.identities: Final = site.identities
         self._successors: Final[dict[Entry, frozenset[str]]] = {}
@@ -37,7 +37,7 @@ class FieldPoints:
     @cached_property
     def links(self) -> dict[str, Entry]:
         """The links and servers by name."""
-        return {link.name: link for link in outline_of(self._site, ()).links}
+        return {name: link_entry(spec, self.devices) for name, spec in self._link_specs.items()}
 
     def tag(self, name: str) -> TagSpec | None:
         """Return the tag `device/tag`, or None if there is none."""
@@ -85,7 +85,7 @@ class FieldPoints:
                         yield name
 
     def _station(self, device: DeviceSpec) -> str:
-        return self._site.links[device.link].model.field_address_of(device.name, device.model)
+        return self._link_specs[device.link].model.field_address_of(device.name, device.model)
 
     def _links_after(self, link: Entry) -> frozenset[str]:
         """Return the successor of a stored link, and all links to the same peer."""

@@ -5,7 +5,10 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Mapping
 
+import msgspec
+
 from gateway.config.device_tags import per_template
+from gateway.config.discovered_tags import DISCOVERED_AT
 from gateway.config.model import uid_of
 from gateway.config.site import DeviceSpec, LinkSpec, Site, TagSpec
 from gateway.core.identity import Entry
@@ -16,13 +19,14 @@ def outline_of(site: Site, devices: Iterable[str] | None = None) -> Outline:
     """Return the outline of a site, with all links, and with all devices or only the named ones."""
     names = site.devices if devices is None else [name for name in devices if name in site.devices]
     return Outline(
-        links=tuple([_link(site, spec) for spec in site.links.values()]),
+        links=tuple([link_entry(spec, site.devices) for spec in site.links.values()]),
         devices={name: _device(site, site.devices[name]) for name in names},
     )
 
 
-def _link(site: Site, spec: LinkSpec) -> Entry:
-    model, device = spec.model, site.devices.get(spec.name)
+def link_entry(spec: LinkSpec, devices: Mapping[str, DeviceSpec]) -> Entry:
+    """Return the name, `uid` and address of a link or server."""
+    model, device = spec.model, devices.get(spec.name)
     uid = uid_of(model)
     if device is not None and device.model.host is not None:  # an implicit link is renamed with its device
         uid = device.uids.device
@@ -34,7 +38,14 @@ def _link(site: Site, spec: LinkSpec) -> Entry:
 def _device(site: Site, spec: DeviceSpec) -> DeviceOutline:
     link = site.links.get(spec.link)
     station = "" if link is None else link.model.field_address_of(spec.name, spec.model)
-    return DeviceOutline(spec.uids.device, spec.link, station, per_template(spec.tags, _tags))
+    tags = per_template(spec.tags, _tags)
+    # Discovery keeps such a name with its variable, whereas both its address and its path can change.
+    found = {
+        name: msgspec.structs.replace(tags[name], address=f"discovered {name}")
+        for name in spec.found
+        if name in tags and hasattr(spec.tags[name].model, DISCOVERED_AT)
+    }
+    return DeviceOutline(spec.uids.device, spec.link, station, tags | found if found else tags)
 
 
 def _tags(specs: Mapping[str, TagSpec]) -> dict[str, TagOutline]:
