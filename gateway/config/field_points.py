@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.config.device_tags import per_template
-from gateway.config.outlines import link_entry
+from gateway.config.outlines import discovered_address, link_entry
 from gateway.config.site import DeviceSpec, Site, TagSpec
 from gateway.core.identity import Entry, match
 from gateway.core.point import INTERNAL_PREFIX
@@ -64,7 +64,7 @@ class FieldPoints:
         link, station = self.links[device.link], self._station(device)
         if tag is None:
             return FieldPoint(link, station)
-        return FieldPoint(link, station, tag.model.field_address(), _outputs(device, tag))
+        return FieldPoint(link, station, _address(device, tag), _outputs(device, tag))
 
     def readers(self, place: FieldPoint) -> Iterator[str]:
         """Yield the tags that have the address of a stored place."""
@@ -72,7 +72,7 @@ class FieldPoints:
         for device in self.devices.values():
             if device.link in links and self._station(device) == place.station:
                 for name, tag in device.tags.items():
-                    if tag.model.field_address() == place.address:
+                    if _address(device, tag) == place.address:
                         yield f"{device.name}/{name}"
 
     def writers(self, place: FieldPoint) -> Iterator[str]:
@@ -111,6 +111,12 @@ def _writable(specs: Mapping[str, TagSpec]) -> Sequence[TagSpec]:
     return [spec for spec in specs.values() if spec.point.writable]
 
 
+def _address(device: DeviceSpec, tag: TagSpec) -> str:
+    return discovered_address(device, tag) or tag.model.field_address()
+
+
 def _outputs(device: DeviceSpec, tag: TagSpec) -> tuple[str, ...]:
+    if tag.point.writable and (address := discovered_address(device, tag)):
+        return (f"{device.model.field_address()} {address}",)
     outputs = device.model.field_outputs(tag.model) if tag.point.writable else ()
     return tuple([output.replace("{device}", device.name) for output in outputs])

@@ -39,13 +39,18 @@ def _device(site: Site, spec: DeviceSpec) -> DeviceOutline:
     link = site.links.get(spec.link)
     station = "" if link is None else link.model.field_address_of(spec.name, spec.model)
     tags = per_template(spec.tags, _tags)
-    # Discovery keeps such a name with its variable, whereas both its address and its path can change.
     found = {
-        name: msgspec.structs.replace(tags[name], address=f"discovered {name}")
+        name: msgspec.structs.replace(tags[name], address=address)
         for name in spec.found
-        if name in tags and hasattr(spec.tags[name].model, DISCOVERED_AT)
+        if name in tags and (address := discovered_address(spec, spec.tags[name]))
     }
     return DeviceOutline(spec.uids.device, spec.link, station, tags | found if found else tags)
+
+
+def discovered_address(device: DeviceSpec, tag: TagSpec) -> str:
+    """Return what replaces the address of a discovered tag, or "" for other tags."""
+    # Discovery keeps such a name with its variable, whereas both its address and its path can change.
+    return f"discovered {tag.name}" if tag.name in device.found and hasattr(tag.model, DISCOVERED_AT) else ""
 
 
 def _tags(specs: Mapping[str, TagSpec]) -> dict[str, TagOutline]:
