@@ -154,6 +154,15 @@ class Adapter(abc.ABC):
         """Send an event from `age_s` ago without changing the current value (`event-order`)."""
         raise NotImplementedError
 
+    def queue_values(self, tag: str, values: Sequence[int]) -> Sequence[int]:
+        """Go through these values, and return those that the device keeps for the gateway (`reload`).
+
+        The gateway must not have them before the reload starts, which is immediately. The default is a device
+        without a queue.
+        """
+        self.set_value(tag, values[-1])
+        return values[-1:]
+
     def grant_less(self) -> str:
         """Grant less than the driver requests, and return text that the link's status must contain
         (`reduced-grant`).

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from driver_conformance.adapter import LEVEL, Adapter
+from driver_conformance.adapter import FLOW, LEVEL, Adapter
 from driver_conformance.expectations import MARGIN_S, expect_good, expect_initial_values, require
 from driver_conformance.site import Site, running_site
 
@@ -119,6 +119,23 @@ async def reduced_grant(adapter: Adapter) -> None:
             expected in status["warning"] + status["device_reason"],
             f"expected {expected!r} in the status, found {status}",
         )
+
+
+async def reload(adapter: Adapter) -> None:
+    """Check that removing or adding a tag loses no value that the device has queued for another."""
+    tags = adapter.device()["tags"]
+    async with running_site(adapter) as site:
+        await expect_initial_values(site)
+        for first, new_tags in ((30, {name: tags[name] for name in tags if name != FLOW}), (40, tags)):
+            queued = list(adapter.queue_values(LEVEL, range(first, first + 5)))
+            await site.reload(new_tags)
+            await expect_good(site, LEVEL, queued[-1])
+            for output, values in {
+                "broker": [message["v"] for message in site.messages(LEVEL)],
+                "history": [row.get("value") for row in await site.stored_values(LEVEL, last_s=3600)],
+            }.items():
+                lost = [value for value in queued if value not in values]
+                require(not lost, f"{output}: the reload lost {lost} of the queued values {queued}")
 
 
 async def _wait_for_message(site: Site, tag: str, *, after: int) -> None:

@@ -123,6 +123,15 @@ class Site:
         )
         await done
 
+    async def reload(self, tags: Mapping[str, Any]) -> None:
+        """Give the device these tags, and return once the gateway has applied that."""
+        file = self.adapter.folder / "gateway.yaml"
+        configuration = json.loads(file.read_text())
+        configuration["devices"][DEVICE]["tags"] = tags
+        file.write_text(json.dumps(configuration, indent=1))
+        if errors := await self._gateway._reloader.reload():  # noqa: SLF001 - signals belong to the test runner
+            raise AssertionError(f"the reload was rejected: {errors}")
+
     async def wait_until(self, condition: Callable[[], object], timeout_s: float, failure: str) -> None:
         """Wait until `condition()` is true. Raises `AssertionError` with `failure` after the timeout."""
         deadline_ns = self.adapter.clock.monotonic_ns() + round(timeout_s * 1e9)
@@ -201,7 +210,7 @@ async def running_site(adapter: Adapter, **link_keys: Any) -> AsyncIterator[Site
         started = asyncio.Event()
         state = adapter.folder / "state"
         gateway = Gateway(adapter.folder, state=state, clock=adapter.clock, loaded=started.set)
-        running = asyncio.create_task(gateway.run(load(adapter.folder, kinds())))
+        running = asyncio.create_task(gateway.run(load(adapter.folder, kinds(state=state))))
         running.add_done_callback(lambda _task: started.set())
         try:
             await started.wait()

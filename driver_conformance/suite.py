@@ -28,6 +28,7 @@ LAWS: Final[Mapping[str, Callable[[Adapter], Awaitable[None]]]] = {
     "gateway-time": fidelity.gateway_time,
     "event-order": fidelity.event_order,
     "reduced-grant": fidelity.reduced_grant,
+    "reload": fidelity.reload,
     "command-outcomes": commands.command_outcomes,
     "isolated-write": commands.isolated_write,
     "inhibited-write": commands.inhibited_write,

@@ -52,6 +52,8 @@ _log = logging.getLogger("drivers.iec104")
 SWITCH_NS: Final = 2_000_000_000
 TEST_NS: Final = 5_000_000_000  # idle time while a response is outstanding, after which a test frame is sent
 IDLE_NS: Final = 5_000_000_000  # a station that disconnects after this much idle time will accept a reconnect
+DRAIN_S: Final = 2.0  # how long a reload waits for the confirmation of STOPDT
+_DRAIN_POLL_S: Final = 0.01
 HELD: Final = Bound(
     noun="iec104_held",
     unit="frames",
@@ -137,6 +139,18 @@ class Iec104Driver:
                     group.create_task(connection.run(), name=f"{self.name} {connection.endpoint.address}")
         finally:
             self._timer.cancel()
+
+    async def drain(self) -> None:
+        """Stop data transfer and receive the frames in flight, which not every station would send again."""
+        connection = self._active
+        if connection is None or connection.session.state is not State.STARTED or self._sink.is_blocked():
+            return
+        connection.session.stop()
+        connection.endpoint.wake()
+        async with asyncio.timeout(DRAIN_S):
+            while connection is self._active and self._is_flowing:
+                self._sink.commit_soon()  # the station confirms only when all its frames are acknowledged
+                await asyncio.sleep(_DRAIN_POLL_S)
 
     @property
     def session(self) -> Session:

@@ -7,9 +7,9 @@ settings to them.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -24,12 +24,15 @@ from gateway.config.site import DeviceSpec
 from gateway.config.sources import Sources
 from gateway.config.tree import FilePosition, Mapping, Node, is_null, merge_nodes, to_python, without
 from gateway.core.formatting import format_count
+from gateway.core.identity import Entry, match
 
 MATCH: Final = "match"
 WATCH: Final = "watch"
 DIRECTORY: Final = "found"
 TAGS: Final = "tags"
 GONE: Final = "gone"
+PATHS: Final = "paths"
+DISCOVERED_AT: Final = "discovered_at"
 _TAGS_NAMED_MAX: Final = 3  # maximum tags named in a message; the rest are only counted
 _HEADER: Final = (
     "# Tags that the gateway discovered on {device}. It rewrites this file when they change.\n# Override a "
@@ -41,35 +44,91 @@ TagKeys = dict[str, dict[str, Any]]
 """Tag name → its settings, as they would appear in the configuration."""
 
 
+class DiscoveredPath(NamedTuple):
+    """The value that a driver reports as a tag's `discovered_at`, if its `at` can pass to another variable."""
+
+    text: str
+    is_at_lasting: bool  # an unchanged `at` is the same variable, also under another path
+
+
 class DeviceDiscovery(msgspec.Struct, frozen=True):
     """The discovered tags of one device: current ones, and those that have disappeared."""
 
     tags: TagKeys = {}
     gone: TagKeys = {}
+    paths: dict[str, str] = {}  # by name; apart from the tags, where earlier releases would reject them
 
     def updated(self, tags: Iterable[tuple[str, dict[str, Any]]]) -> DeviceDiscovery:
         """Return the state after a new discovery, given `tags` as (preferred name, settings) pairs.
 
-        A tag keeps its name as long as its address (`at`) or its name is unchanged.
+        A tag keeps its name as long as its path, a lasting address (`at`) or its name is unchanged.
         """
-        previous = {**self.gone, **self.tags}
-        names = {keys["at"]: name for name, keys in previous.items()}
-        discovered = list(tags)
-        kept_names = {names[keys["at"]] for _, keys in discovered if keys["at"] in names}
+        previous, discovered = {**self.gone, **self.tags}, list(tags)
+        names = self._kept_names(previous, discovered)
+        used, paths = set(names.values()), dict(self.paths)
         result: TagKeys = {}
-        for preferred, keys in discovered:
-            name = names.get(keys["at"]) or free_name(preferred, {*kept_names, *result})
-            result[name] = keys
-        return DeviceDiscovery(result, {name: keys for name, keys in previous.items() if name not in result})
+        for index, (preferred, keys) in enumerate(discovered):
+            used.add(name := names.get(index) or free_name(preferred, used))
+            result[name] = {key: value for key, value in keys.items() if key != DISCOVERED_AT}
+            paths[name] = _path_in(keys).text
+        gone = {name: keys for name, keys in previous.items() if name not in result}
+        taken = {keys["at"] for _, keys in discovered if not _path_in(keys).is_at_lasting}
+        for name, keys in gone.items():
+            if keys["at"] in taken:  # without any path, it would show the variable that has its address now
+                paths.setdefault(name, f"/{name}")
+        return DeviceDiscovery(
+            result, gone, {name: paths[name] for name in (*result, *gone) if paths.get(name)}
+        )
+
+    def _kept_names(self, previous: TagKeys, discovered: list[tuple[str, dict[str, Any]]]) -> dict[int, str]:
+        """Return the previous name of each discovered tag that has one, by its index."""
+        old = {name: _Found(name, keys["at"], self.paths.get(name, "")) for name, keys in previous.items()}
+        new = {
+            f"#{index}": _Found(name, keys["at"], *_path_in(keys))
+            for index, (name, keys) in enumerate(discovered)
+        }
+        names: dict[int, str] = {}
+
+        def pair(address: Callable[[_Found], str]) -> None:
+            before, after = (
+                [Entry(key, "", address(tag)) for key, tag in side.items()] for side in (old, new)
+            )
+            for name, key in match(before, after).items():
+                names[int(key[1:])] = name
+                del old[name], new[key]
+
+        pair(lambda tag: tag.path and f"{tag.path} {tag.at}")  # several variables can have the same path
+        pair(lambda tag: tag.path)
+        pair(lambda tag: tag.at if tag.is_at_lasting else "")
+        pair(lambda tag: f"{tag.name} {tag.at}")
+        count = len(names)
+        pair(lambda tag: tag.name)
+        if len(names) == count:  # nothing was renumbered, so the tags without a stored path are in place
+            old = {name: tag for name, tag in old.items() if not tag.path}
+            pair(lambda tag: tag.at)
+        return names
 
     def text(self, device: str) -> bytes:
         """Serialise the tags as the content of the device's file."""
         lines = [_HEADER.format(device=device)]
-        for section, tags in ((TAGS, self.tags), (GONE, self.gone)):
+        paths = {name: {"at": path} for name, path in self.paths.items()}
+        for section, tags in ((TAGS, self.tags), (GONE, self.gone), (PATHS, paths)):
             if tags:
                 listed = [DraftTag(name, keys) for name, keys in tags.items()]
                 lines += [f"{section}:\n", *(f"{line}\n" for line in tag_lines(listed, indent=2))]
         return "".join(lines).encode()
+
+
+class _Found(NamedTuple):
+    name: str
+    at: str
+    path: str
+    is_at_lasting: bool = True
+
+
+def _path_in(keys: dict[str, Any]) -> DiscoveredPath:
+    path: DiscoveredPath = keys.get(DISCOVERED_AT, DiscoveredPath("", is_at_lasting=True))
+    return path
 
 
 def free_name(preferred: str, used_names: Iterable[str]) -> str:
@@ -90,7 +149,8 @@ def parse_discovered(data: bytes) -> DeviceDiscovery:
     """Parse a discovered tags file. Invalid content gives an empty result, as discovery then runs again."""
     node, _ = read(data, "")
     sections = to_python(node) if isinstance(node, Mapping) else {}
-    return DeviceDiscovery(*(_valid_entries(sections.get(section)) for section in (TAGS, GONE)))
+    tags, gone, paths = (_valid_entries(sections.get(section)) for section in (TAGS, GONE, PATHS))
+    return DeviceDiscovery(tags, gone, {name: keys["at"] for name, keys in paths.items()})
 
 
 def _valid_entries(tags: object) -> TagKeys:
@@ -173,7 +233,11 @@ class DiscoveredTags:
             errors.warn(
                 (missing_tags.place, problem, "these lines to be deleted, unless the tags will return")
             )
-        return merge_nodes(missing_tags, child_mapping(root, TAGS))
+        tags, paths = merge_nodes(missing_tags, child_mapping(root, TAGS)), child_mapping(root, PATHS)
+        for name in paths.items:
+            if (at := child_mapping(paths, name).items.get("at")) is not None:
+                child_mapping(tags, name).put(DISCOVERED_AT, at.place, at)
+        return tags
 
     def _merge_tags(
         self,
@@ -203,6 +267,8 @@ class DiscoveredTags:
         addressed = {
             key for key, tag in configured.items.items() if isinstance(tag, Mapping) and "at" in tag.items
         }
+        for key in addressed & discovered.items.keys():  # an explicit address is applied as it is
+            discovered.items[key] = without(child_mapping(discovered, key), DISCOVERED_AT)
         uids = (text_in(configured)((key, UID)) for key in configured.items)
         renamed = [uid for uid in uids if uid and uid not in configured.items]
         tags = merge_nodes(without(discovered, *renamed), configured)

@@ -314,7 +314,7 @@ class DrainingDriver(Protocol):
     """A driver whose device discards its queued values when the connection is closed."""
 
     async def drain(self) -> None:
-        """Pass the queued values to the sink. A reload calls this, with a timeout, before it cancels `run`."""
+        """Pass the queued values to the sink. A reload awaits this briefly before it cancels `run`."""
         ...
 
 

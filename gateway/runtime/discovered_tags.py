@@ -14,6 +14,7 @@ from gateway.config.discovered_tags import discovered_tags_path, parse_discovere
 from gateway.config.load import ConfigErrors
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
+from gateway.core.formatting import first_few
 from gateway.core.tasks import Launch
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
@@ -22,6 +23,7 @@ UPDATES_MAX: Final = (
     5  # maximum updates of a device's tags within `SPAN_NS`, as some servers change constantly
 )
 SPAN_NS: Final = 3600 * 10**9
+_NAMES_LOGGED: Final = 10
 _log = logging.getLogger("gateway.found_tags")
 Tags = Sequence[tuple[str, dict[str, Any]]]
 
@@ -96,7 +98,8 @@ class DiscoveredTagsWriter:
         """
         path = discovered_tags_path(self._state, self._identity_of(device))
         before = path.read_bytes() if path.exists() else b""
-        discovered = parse_discovered(before).updated(tags)
+        previous = parse_discovered(before)
+        discovered = previous.updated(tags)
         data = discovered.text(device)
         if data == before:
             return ""
@@ -111,6 +114,16 @@ class DiscoveredTagsWriter:
         self._validate({device: data})
         self._filesystem.make_directory(path.parent)
         replace_file(self._filesystem, path, data, by_way_of=path.with_suffix(".new"))
+        moved = [
+            name
+            for name, keys in discovered.tags.items()
+            if previous.tags.get(name, keys)["at"] != keys["at"]
+        ]
+        if moved:
+            _log.warning(
+                "discovered tags have new addresses",
+                extra={"device": device, "tags": first_few(moved, _NAMES_LOGGED)},
+            )
         return (
             f"{len(discovered.tags)}, and {len(discovered.gone)} that no longer exist"
             if discovered.gone

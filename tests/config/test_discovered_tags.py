@@ -6,7 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from gateway.config.discovered_tags import DeviceDiscovery, discovered_tags_path, parse_discovered
+from gateway.config.discovered_tags import (
+    DeviceDiscovery,
+    DiscoveredPath,
+    discovered_tags_path,
+    parse_discovered,
+)
 from gateway.config.load import Report, check, load
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
@@ -123,6 +128,22 @@ def test_tags_keep_their_names_and_vanished_tags_are_retained() -> None:
     assert third.tags == {"b": {"at": "i=5"}, "a": {"at": "i=1"}}
     assert [*third.gone] == ["a-2", "c"] or [*third.gone] == ["c", "a-2"]
     assert parse_discovered(third.text("p1")) == third
+
+
+def found(**addresses: str) -> list[tuple[str, dict]]:
+    return [
+        (name, {"at": at, "discovered_at": DiscoveredPath(f"/P/{name}", at.startswith("s="))})
+        for name, at in addresses.items()
+    ]
+
+
+@pytest.mark.parametrize("has_paths", [True, False])
+def test_a_tag_follows_its_path_or_else_a_lasting_address(has_paths: bool) -> None:
+    first = DeviceDiscovery().updated(found(a="i=1", b="i=2", c="s=c"))
+    second = (first if has_paths else DeviceDiscovery(first.tags)).updated(found(new="i=1", b="i=3", d="s=c"))
+    assert second.tags == {"new": {"at": "i=1"}, "b": {"at": "i=3"}, "c": {"at": "s=c"}}
+    assert second.paths == {"new": "/P/new", "b": "/P/b", "c": "/P/d", "a": "/P/a" if has_paths else "/a"}
+    assert parse_discovered(second.text("p1")) == second
 
 
 def test_valid_parts_of_a_manually_edited_file_are_read() -> None:

@@ -123,6 +123,11 @@ class Dnp3Outstation(Adapter):
     def shift_clock(self, offset_s):
         self.clock_offset_s = offset_s
 
+    def queue_values(self, tag, values):
+        for value in values:
+            self.set_value(tag, value)
+        return values
+
     def send_old_event(self, tag, value, *, age_s):
         self.add_event(tag, value, self.time_ms() - 1000 * age_s)
 

@@ -109,6 +109,12 @@ class WebhookSender(JsonDevice):
     def send_old_event(self, tag, value, *, age_s):
         self.backlog.append(json.dumps({tag: value, "t": self.clock.wall_ns() // 10**9 - age_s}).encode())
 
+    def queue_values(self, tag, values):
+        for value in values:
+            self.set_value(tag, value)
+            self.backlog.insert(0, json.dumps({tag: value, "t": self.clock.wall_ns() // 10**9}).encode())
+        return values
+
     async def send(self):
         while True:
             await asyncio.sleep(1)

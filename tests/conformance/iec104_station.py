@@ -147,6 +147,13 @@ class Iec104Station(Adapter):
     def shift_clock(self, offset_s):
         self.clock_offset_s = offset_s
 
+    def queue_values(self, tag, values):
+        self.cable.hold_responses()
+        asyncio.get_running_loop().call_later(0.3, self.cable.repair)
+        for value in values:
+            self.set_value(tag, value)
+        return values
+
     def send_old_event(self, tag, value, *, age_s):
         self.report(tag, value, self.time_tag(age_s))
 

@@ -109,6 +109,13 @@ class MqttSensor(Adapter):
     def shift_clock(self, offset_s):
         self.offset_s = offset_s
 
+    def queue_values(self, tag, values):
+        self.cable.hold_responses()
+        asyncio.get_running_loop().call_later(0.3, self.cable.repair)
+        for value in values:
+            self.set_value(tag, value)
+        return values
+
     def send_old_event(self, tag, value, *, age_s):
         self.publish_fields("sensor", {tag: value}, age_s)
 

@@ -59,6 +59,7 @@ class Subscription:
 class OpcUaServer(Adapter):
     stale_after_s = 10
     timeout_fails_device = True
+    queued_for_s = 0.9
 
     async def start(self, stack):
         self.subscriptions = []
@@ -155,6 +156,19 @@ class OpcUaServer(Adapter):
 
     def shift_clock(self, offset_s):
         self.clock_offset_s = offset_s
+
+    def queue_values(self, tag, values):
+        """Publish nothing until a publishing interval ends."""
+        self.is_publishing_stuck = True
+        asyncio.get_running_loop().call_later(self.queued_for_s, self.end_interval)
+        for value in values:
+            self.set_value(tag, value)
+        return values
+
+    def end_interval(self):
+        self.is_publishing_stuck = False
+        for subscription in self.subscriptions:
+            subscription.changed.set()
 
     def send_old_event(self, tag, value, *, age_s):
         self.notify(

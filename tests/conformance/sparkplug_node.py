@@ -97,6 +97,11 @@ class SparkplugNode(Adapter):
         shift_ms, self.offset_s = (offset_s - self.offset_s) * 1000, offset_s
         self.values = {name: (value, time_ms + shift_ms) for name, (value, time_ms) in self.values.items()}
 
+    def queue_values(self, tag, values):
+        for index, value in enumerate(values):
+            asyncio.get_running_loop().call_later(index / 100, self.set_value, tag, value)
+        return values
+
     def send_old_event(self, tag, value, *, age_s):
         time_ms = self.now_ms() - age_s * 1000
         self.publish(

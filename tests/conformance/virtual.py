@@ -20,7 +20,7 @@ class LawEnvironment(SocketEnvironment):
     detached_queue = Environment.detached_queue  # a law may make such a job hang
 
 
-def check_in_virtual_time(law, adapter_class):
+def check_in_virtual_time(law, adapter_class, filesystem=None):
     clock = VirtualClock()
 
     async def main():
@@ -30,7 +30,7 @@ def check_in_virtual_time(law, adapter_class):
         await check_law(law, adapter_class, clock=clock)
 
     with (
-        LawEnvironment(clock=clock, filesystem=SmallDisk()).as_current(),
+        LawEnvironment(clock=clock, filesystem=filesystem or SmallDisk()).as_current(),
         patch("socket.create_connection", partial(connect_without_delay, socket.create_connection)),
         patch(
             "drivers.can.bus.library.time", SimpleNamespace(monotonic=time.monotonic, sleep=lambda _s: None)

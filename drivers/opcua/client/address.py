@@ -129,3 +129,15 @@ def _address(value: object) -> NodeAddress:
 AddressField = Annotated[
     NodeAddress, PlainValidator(_address), WithJsonSchema({"type": "string", "minLength": 3})
 ]
+
+
+def _path(value: object) -> NodeAddress:
+    if isinstance(value, NodeAddress):
+        return value
+    try:
+        return NodeAddress(str(value), path=parse_names(str(value)))
+    except ValueError as error:
+        raise fault(f"{format_value(value)}: {error}", "a path such as /Press/Temperature") from None
+
+
+PathField = Annotated[NodeAddress, PlainValidator(_path), WithJsonSchema({"type": "string", "minLength": 2})]

@@ -91,6 +91,7 @@ class LinkParts(msgspec.Struct, frozen=True):
                     column,
                     kind=tag.value_type(),
                     address=tag.at,
+                    path=tag.discovered_at,
                     root=device.model.root,
                     period_ns=period_ns,
                     sampling_ns=period_ns if tag.sampling_ns is None else tag.sampling_ns,

@@ -166,6 +166,11 @@ class OpcUaClient(DeviceCommands[Item, None]):
             tasks.create_task(self._keep_connected())
             tasks.create_task(self._check_certificates_daily())
 
+    async def drain(self) -> None:
+        """Receive what the subscriptions have queued, as closing deletes it. See `DrainingDriver`."""
+        if self._monitoring is not None:
+            await self._monitoring.drain()
+
     def report(self, now_ns: int) -> LinkReport:
         """Return the status report of the link."""
         session = self._session

@@ -118,6 +118,7 @@ class Item:
         deadband: float,
         call: MethodArguments | None = None,
         events: Sequence[EventField] = (),
+        path: NodeAddress | None = None,
     ) -> None:
         """`call` is set for a method tag. `events` lists the event fields of an event tag."""
         self.station: Final = station
@@ -125,6 +126,7 @@ class Item:
         self.column: Final = column
         self.kind: Final = kind  # type of the server's value, before any expression is applied
         self.address: Final = address
+        self.path: Final = path  # where the variable was discovered
         self.root: Final = root
         self.period_ns: Final = period_ns
         self.sampling_ns: Final = sampling_ns

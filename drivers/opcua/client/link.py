@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import msgspec
 from pydantic import Field, PlainValidator, WithJsonSchema
 
-from drivers.opcua.client.address import AddressField, has_wildcard
+from drivers.opcua.client.address import AddressField, PathField, has_wildcard
 from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.tag_keys import ArgumentsField, EventFieldName, MethodArguments
 from drivers.opcua.server_link import PORT, PolicyName, SecurityName
@@ -250,6 +250,11 @@ class OpcUaTag(Tag):
         description="Makes the tag report the events of the object at `at`, each as a structure with these "
         "fields: `[Severity, Message]`.",
     )
+    discovered_at: PathField | None = Field(
+        None,
+        description="Path of the variable, which `match` sets. It takes precedence over `at`. If the path "
+        "is gone, only a string NodeId in `at` is used.",
+    )
 
     def value_type(self) -> ValueType:
         return ValueType.STRUCTURE if self.events else ValueType(self.type)
@@ -261,7 +266,7 @@ class OpcUaTag(Tag):
         )
 
     def place(self) -> str:
-        return "" if self.call is not None or self.events else str(self.at)
+        return "" if self.call is not None or self.events else f"{self.at}{self.discovered_at or ''}"
 
     def address(self) -> str:
         return str(self.at)

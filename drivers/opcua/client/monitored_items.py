@@ -12,6 +12,7 @@ from asyncua import ua
 
 from drivers.opcua import structures
 from drivers.opcua.client.calling import MethodCaller
+from drivers.opcua.client.discovered_nodes import find_discovered
 from drivers.opcua.client.event_items import event_filter, request_condition_refresh
 from drivers.opcua.client.items import Item, is_unreadable
 from drivers.opcua.client.node_source import UnknownNodeError
@@ -143,8 +144,14 @@ class MonitoredItems:
                 raise LinkError("the server has restarted")
             return False
         ids = [*self.subscriptions]
-        namespaces = (await NodeFinder.open(session)).namespaces
-        if namespaces[: len(self._namespaces)] != self._namespaces or not await reattach(session, ids):
+        finder = await NodeFinder.open(session)
+        nodes = await find_discovered(session, finder, (item for item in self.by_handle if item.node))
+        has_moved = any(node != item.node for item, node in nodes.items())
+        if (
+            has_moved
+            or finder.namespaces[: len(self._namespaces)] != self._namespaces
+            or not await reattach(session, ids)
+        ):
             self.abandon()
             await delete_subscriptions(session, ids)
             return False
@@ -193,9 +200,15 @@ class MonitoredItems:
         self._is_state_known = self._is_full = False
         await self._delete(session, [item for item in items if item in self.monitored])
         by_interval: dict[int, list[Item]] = {}
+        discovered = await find_discovered(session, finder, items)
         for item in items:
             try:
-                item.node = await finder.find(item.address, item.root)
+                item.node = discovered[item] if item.path else await finder.find(item.address, item.root)
+                if item.node is None:
+                    self._mark_missing(
+                        item, f"no single node has the path {item.path}", UnknownNodeError.quality
+                    )
+                    continue
                 if item.events:
                     self.filters[item] = event_filter(item, finder)
                 if item.call is not None:

@@ -64,6 +64,7 @@ class Monitoring:
         self._is_blocked: Final = is_blocked
         self._before_live: Final = before_live
         self._publisher: Final = Publisher(session, items.subscriptions, self._consume, clock)
+        self.drain: Final = self._publisher.drain
         self.written: Final = WrittenReads(
             self._read_current, partial(self._pass_on, cause=Cause.CYCLIC), lambda: self._items.monitored
         )

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol
 from asyncua import ua
 
 from drivers.opcua.client.session import ServerSession
-from drivers.opcua.client.subscriptions import Subscription
+from drivers.opcua.client.subscriptions import DRAIN_INTERVAL_MS, Subscription, publish_sooner
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.aio.waiting import wait_at_most
 from gateway.core.clock import Clock
@@ -17,6 +17,7 @@ from gateway.core.errors import LinkError
 
 PUBLISHES_MAX: Final = 8  # maximum number of outstanding Publish requests
 RETRY_S: Final = 0.2  # delay after the server has rejected the only outstanding request
+DRAIN_MARGIN_NS: Final = 500_000_000  # for a message to arrive after its publishing interval has ended
 _RETRIED: Final = frozenset(
     {
         StatusCode.BadTooManyPublishRequests,
@@ -86,6 +87,20 @@ class Publisher:
             tasks.create_task(self._watch())
             await self._publish()
 
+    async def drain(self) -> None:
+        """Wait until `run` has passed on all that the server has queued so far."""
+        targets = []
+        for subscription in list(self._subscriptions.values()):
+            # The first message may have been prepared earlier, so a second is awaited if it comes soon.
+            count = 2 if await publish_sooner(self._session, subscription) else 1
+            idle_ns = self._clock.monotonic_ns() + round(subscription.interval_ms * 1e6) + DRAIN_MARGIN_NS
+            targets.append((subscription, subscription.times_emptied + count, idle_ns))
+        while any(  # noqa: ASYNC110 - rare, and messages need no extra bookkeeping
+            item.times_emptied < target and (item.has_more or self._clock.monotonic_ns() < idle_ns)
+            for item, target, idle_ns in targets
+        ):
+            await asyncio.sleep(DRAIN_INTERVAL_MS / 1000)
+
     async def _publish(self) -> None:
         outstanding: dict[asyncio.Task[Any], list[ua.SubscriptionAcknowledgement]] = {}
         completed: asyncio.Queue[asyncio.Task[Any]] = asyncio.Queue()
@@ -127,6 +142,7 @@ class Publisher:
         if has_data and sequence in subscription.republished:
             subscription.republished.remove(sequence)
             return
+        subscription.has_more = True
         skipped = subscription.skipped_before(sequence)
         if not subscription.is_resuming:  # some servers also assign numbers to keep-alives
             skipped = [number for number in skipped if number in available]
@@ -137,6 +153,8 @@ class Publisher:
         await self._consume(subscription, response, missed)
         subscription.republished.extend(skipped)
         subscription.advance(sequence, has_data=has_data)
+        subscription.has_more = response.more_notifications
+        subscription.times_emptied += not subscription.has_more
         self._acknowledgements += [
             ua.SubscriptionAcknowledgement(subscription.id, number) for number in sorted(processed)
         ]

@@ -16,6 +16,7 @@ from drivers.opcua.wire.values import DataValue
 from gateway.core.errors import LinkError
 
 LIFETIME_S: Final = 60.0  # how long the server keeps a subscription without Publish requests
+DRAIN_INTERVAL_MS: Final = 20.0  # publishing interval of a subscription that is about to be deleted
 INTERVAL_MS_MAX: Final = 1e10
 SEQUENCE_MAX: Final = 0xFFFF_FFFF  # followed by 1: zero is never used (Part 4, 5.13.1.1)
 BEHIND_MAX: Final = 100  # maximum consecutive messages with outdated values after an outage
@@ -31,6 +32,8 @@ class Subscription:
         self.interval_ms: Final = interval_ms
         self.keep_alive_ns: Final = int(interval_ms * 1e6) * max(1, keep_alive_count)
         self.received_ns = 0  # monotonic time of the last message
+        self.times_emptied = 0  # messages after which the server had nothing more queued
+        self.has_more = False  # a message is being processed, or the last one announced another
         self.next_sequence = 0  # 0 until the first message
         self.republished: Final[deque[int]] = deque(maxlen=REPUBLISH_MAX)
         self._messages_behind = 0
@@ -90,6 +93,20 @@ async def create_subscription(
         interval_ms=interval_ms,
         keep_alive_count=response.revised_max_keep_alive_count,
     )
+
+
+async def publish_sooner(session: ServerSession, subscription: Subscription) -> bool:
+    """Request a very short publishing interval. Return whether the server has shortened it."""
+    request: Any = ua.ModifySubscriptionRequest()
+    parameters = request.Parameters
+    parameters.SubscriptionId = subscription.id
+    parameters.RequestedPublishingInterval = DRAIN_INTERVAL_MS
+    parameters.RequestedMaxKeepAliveCount = 1
+    parameters.RequestedLifetimeCount = round(LIFETIME_S * 1000 / DRAIN_INTERVAL_MS)
+    try:
+        return bool((await session.send(request)).revised_publishing_interval < subscription.interval_ms)
+    except ua.UaStatusCodeError:  # small servers lack the service
+        return False
 
 
 async def reattach(session: ServerSession, ids: Sequence[int]) -> bool:
