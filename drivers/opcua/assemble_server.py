@@ -25,6 +25,7 @@ from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import BuiltInType
 from gateway.aio.listener import EvictionPolicy, Limits, Listener
 from gateway.config.calculated import CalculatedTag
+from gateway.config.model import uid_of
 from gateway.config.server_events import event_point
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.alarms import link_source
@@ -100,6 +101,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
         )
         return OpcUaServer(
             name=name,
+            uid=uid_of(model),
             offer=_endpoint_settings(model, self.application_uri),
             certificates=self.certificates,
             hosts=local_host_names(model.listen.host),

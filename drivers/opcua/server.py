@@ -106,6 +106,7 @@ class OpcUaServer:
         listener: Callable[[Callable[[Connection], ClientConnection]], Listener],
         sessions_max: int = SESSIONS_MAX,
         message_size_max: int = MESSAGE_SIZE_MAX,
+        uid: str = "",
     ) -> None:
         """Create a server.
 
@@ -126,6 +127,7 @@ class OpcUaServer:
         self.listener: Final = listener(self.accept)
         self._endpoint_settings: Final = offer
         self._folder: Final = certificates
+        self._folder_name: Final = uid or name
         self._hosts: Final = tuple(hosts)
         self._point_services: Final = point_services
         point_services.set_rejection_callback(self.record_rejection)
@@ -164,7 +166,7 @@ class OpcUaServer:
         directory.
         """
         self.set_authentication(
-            CertificateFolder(self._folder or state / FOLDER / self.name), UserStore(state)
+            CertificateFolder(self._folder or state / FOLDER / self._folder_name), UserStore(state)
         )
 
     def set_authentication(self, certificates: CertificateFolder, users: Users) -> None:

@@ -19,6 +19,7 @@ SERVER_TIME: Final = 8
 TIMES: Final = (SOURCE_TIME, SERVER_TIME, SOURCE_TIME | SERVER_TIME, 0)  # indexed by TimestampsToReturn
 
 OVERFLOW: Final = 0x0480  # InfoType DataValue with the Overflow bit set (Part 4, 7.39.1)
+SEMANTICS_CHANGED: Final = 0x4000
 
 _time: Final = struct.Struct("<q").pack
 _status: Final = struct.Struct("<I")
@@ -103,9 +104,14 @@ def encoded_readings(
 
 def with_overflow(encoded: bytes) -> bytes:
     """Return an encoded DataValue with the Overflow bit set, which signals that adjacent values were lost."""
+    return with_status_bits(encoded, OVERFLOW)
+
+
+def with_status_bits(encoded: bytes, bits: int) -> bytes:
+    """Return an encoded DataValue with additional bits in its status code."""
     flags = encoded[0]
     end = len(encoded) - 8 * (bool(flags & SOURCE_TIME) + bool(flags & SERVER_TIME))
     if not flags & STATUS:
-        return bytes((flags | STATUS,)) + encoded[1:end] + _status.pack(OVERFLOW) + encoded[end:]
+        return bytes((flags | STATUS,)) + encoded[1:end] + _status.pack(bits) + encoded[end:]
     (status,) = _status.unpack_from(encoded, end - 4)
-    return encoded[: end - 4] + _status.pack(status | OVERFLOW) + encoded[end:]
+    return encoded[: end - 4] + _status.pack(status | bits) + encoded[end:]

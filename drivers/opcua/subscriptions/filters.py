@@ -40,6 +40,14 @@ class DataFilter(msgspec.Struct, frozen=True):
 
     trigger: Trigger = Trigger.STATUS_VALUE
     deadband: float = 0.0
+    percent: float = 0.0  # of the EURange, if the client has requested the deadband that way
+
+    def with_range(self, value_range: tuple[float, float] | None) -> DataFilter:
+        """Return the filter for another EURange. Without a range, a percentage lets every change pass."""
+        if not self.percent:
+            return self
+        low, high = value_range or (0.0, 0.0)
+        return DataFilter(self.trigger, self.percent / PERCENT_MAX * (high - low), self.percent)
 
     def passes(self, last: Sample, now: Sample) -> bool:
         """Return whether the sample `now` is to be reported, given the previously reported sample `last`."""
@@ -83,7 +91,7 @@ def data_filter(
             raise SubscriptionError(StatusCode.BadMonitoredItemFilterUnsupported)
         if deadband > PERCENT_MAX:
             raise SubscriptionError(StatusCode.BadDeadbandFilterInvalid)
-        deadband = deadband / PERCENT_MAX * (value_range[1] - value_range[0])
+        return DataFilter(Trigger(trigger), percent=deadband).with_range(value_range)
     return DataFilter(Trigger(trigger), float(deadband))
 
 

@@ -7,13 +7,15 @@ import struct
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from drivers.opcua.subscriptions.encoding import with_overflow
+from drivers.opcua.subscriptions.encoding import SEMANTICS_CHANGED, with_overflow, with_status_bits
 from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.subscriptions.filters import EVERY_CHANGE, DataFilter, Sample
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue
 
 _handle: Final = struct.Struct("<I").pack
+_UNLIKE_ANY: Final[Sample] = (None, -1, None)  # no sample has this status, so the next one passes any filter
+_UNCHANGED, _CHANGED, _QUEUED = range(3)  # progress of reporting SemanticsChanged
 
 
 class MonitoringMode(enum.IntEnum):
@@ -61,7 +63,7 @@ class MonitoredItem:
     """
 
     __slots__ = ("column", "discards_oldest", "filter", "handle", "id", "interval_ns", "last", "links",
-                 "mode", "name", "outgoing", "queue", "size", "source", "times")  # fmt: skip
+                 "mode", "name", "outgoing", "queue", "semantics", "size", "source", "times")  # fmt: skip
 
     is_event = False  # True if the queued values are event field lists
     takes_samples = False  # True if `take` is called with every sample, changed or not
@@ -95,6 +97,7 @@ class MonitoredItem:
         self.discards_oldest = discards_oldest
         self.times = times
         self.filter = filter
+        self.semantics = _UNCHANGED
         self.queue: list[bytes] = []  # at most `size`
         self.last: Sample | None = None  # last reported sample, if the filter needs it
         self.links: dict[MonitoredItem, None] | None = None  # items to report when this one triggers
@@ -112,6 +115,8 @@ class MonitoredItem:
     def push(self, encoded: bytes) -> None:
         """Queue an encoded sample that has passed the filter."""
         queue = self.queue
+        if self.semantics:
+            encoded = self._mark_semantics(encoded)
         if not queue:
             queue.append(encoded)
             if self.mode is MonitoringMode.REPORTING:
@@ -130,6 +135,15 @@ class MonitoredItem:
                 queue[-1] = with_overflow(encoded)
         if self.links:
             self.outgoing.triggered.update(self.links)
+
+    def _mark_semantics(self, encoded: bytes) -> bytes:
+        """Set SemanticsChanged on the first value, and on one that may displace it (Part 4, 7.39.1)."""
+        if self.semantics == _CHANGED or len(self.queue) >= self.size:
+            self.semantics = _QUEUED
+            return with_status_bits(encoded, SEMANTICS_CHANGED)
+        if not self.queue:
+            self.semantics = _UNCHANGED
+        return encoded
 
     def resize(self, size: int) -> None:
         """Change the queue size. Values that no longer fit are discarded and the overflow bit is set."""
@@ -196,12 +210,14 @@ class MonitoredItem:
         if is_sampled:
             self.source.join(self)
 
-    def move(self, source: Source, column: int) -> None:
-        """Switch the item to another source and column."""
+    def move(self, source: Source, column: int, new_filter: DataFilter | None = None) -> None:
+        """Switch the item to another source and column. `new_filter` is given if the semantics changed."""
         is_sampled = self.mode is not MonitoringMode.DISABLED
         if is_sampled:
             self.source.leave(self)
         self.source, self.column = source, column
+        if new_filter is not None:
+            self.filter, self.last, self.semantics = new_filter, _UNLIKE_ANY, _CHANGED
         if is_sampled:
             source.join(self)
 

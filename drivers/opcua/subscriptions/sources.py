@@ -8,12 +8,13 @@ from typing import Final, NamedTuple
 from drivers.opcua import structures
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.nodes.node import AttributeId
-from drivers.opcua.nodes.served_points import ServedPoint
+from drivers.opcua.nodes.served_points import ServedPoint, ServedPoints
 from drivers.opcua.reading import AttributeReader, ReadService
 from drivers.opcua.services import Session
 from drivers.opcua.subscriptions.aggregating import AggregatedPoint, AggregatePlan
 from drivers.opcua.subscriptions.encoding import encoded_value
 from drivers.opcua.subscriptions.errors import SubscriptionError
+from drivers.opcua.subscriptions.filters import DataFilter
 from drivers.opcua.subscriptions.items import MonitoredItem, Source
 from drivers.opcua.subscriptions.sampling import SampledLayout
 from drivers.opcua.subscriptions.subscription import Subscription
@@ -93,6 +94,7 @@ class Sources:
         self._layouts: dict[Layout, SampledLayout] = {}
         # sources of the previous configuration, during a reload
         self._previous_layouts: dict[Layout, SampledLayout] = {}
+        self._points: list[ServedPoints] = []  # the current points, after the previous ones during a reload
 
     @property
     def _space(self) -> AddressSpace:
@@ -106,10 +108,12 @@ class Sources:
         self._get_snapshot = look
         self._previous_layouts |= self._layouts
         self._layouts = {}
+        self._points.append(self._space.points.points)
 
     def end_reload(self) -> None:
         """Release the previous sources once all items have been moved."""
         self._previous_layouts = {}
+        del self._points[:-1]
 
     def find(self, session: Session, read_id: structures.ReadValueId) -> MonitoredSource:
         """Return the source for a node attribute.
@@ -160,12 +164,23 @@ class Sources:
         location = self._space.points.points.locate(item.name)
         source: Source = NodeSource(lambda: _GONE) if location is None else self._layout(location[0])
         column = 0 if location is None else location[1]
-        if source is sampled.source and column == sampled.column:
+        new_filter = self._filter_for_new_semantics(item)
+        if source is sampled.source and column == sampled.column and new_filter is None:
             return
         if samples is None:
-            subscription.move(item, source, column)
+            subscription.move(item, source, column, new_filter)
         else:
             samples.move(source, column)
+
+    def _filter_for_new_semantics(self, item: MonitoredItem) -> DataFilter | None:
+        """Return the item's new filter if the unit, range or labels of its tag have changed (Part 8, 5.2)."""
+        point = self._space.points.points.find(item.name)
+        if point is None:
+            return None
+        new_filter = item.filter.with_range(point.eu_range)
+        previous = filter(None, (points.find(item.name) for points in self._points[:-1]))
+        is_changed = any(_semantics(old) != _semantics(point) for old in previous)
+        return new_filter if is_changed or new_filter != item.filter else None
 
     def _source_for_point(self, point: ServedPoint) -> MonitoredSource:
         period_ns = self._space.points.points.period_ns(point.layout)
@@ -188,3 +203,7 @@ class Sources:
                 )
             self._layouts[layout] = sampled
         return sampled
+
+
+def _semantics(served: ServedPoint) -> object:
+    return served.point.unit, served.eu_range, served.point.labels

@@ -11,6 +11,7 @@ import struct
 from itertools import islice
 from typing import Final, NamedTuple
 
+from drivers.opcua.subscriptions.filters import DataFilter
 from drivers.opcua.subscriptions.items import MonitoredItem, Outgoing, Source
 from drivers.opcua.subscriptions.limits import Limits
 from drivers.opcua.wire.status_codes import StatusCode
@@ -131,10 +132,12 @@ class Subscription:
         del self.items[item.id]
         self._count(item.source, -1)
 
-    def move(self, item: MonitoredItem, source: Source, column: int) -> None:
+    def move(
+        self, item: MonitoredItem, source: Source, column: int, new_filter: DataFilter | None = None
+    ) -> None:
         """Switch an item to another source and column."""
         self._count(item.source, -1)
-        item.move(source, column)
+        item.move(source, column, new_filter)
         self._count(source, 1)
 
     def _count(self, source: Source, by: int) -> None:

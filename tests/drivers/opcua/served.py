@@ -137,9 +137,9 @@ class ServedSite:
         (self._folder / "gateway.yaml").write_text(text % points)
         return compile_site(load(self._folder, kinds()))
 
-    def reload(self, points: str) -> None:
+    def reload(self, points: str, text: str = SITE) -> None:
         """Reload as the gateway does when `made_from` is unchanged, except that all values are reset."""
-        self.compiled = self.compile(points)
+        self.compiled = self.compile(points, text)
         self.image = Image(self._layouts())
         self.server.adapt(self.parts)
         self.server.bind(self.image.snapshot)

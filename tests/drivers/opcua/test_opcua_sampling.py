@@ -307,7 +307,7 @@ def test_timestamp_trigger_reports_new_timestamp_of_same_value():
 
 def test_percent_deadband_is_relative_to_range():
     result = data_filter(1, 2, 5.0, kind=BuiltInType.DOUBLE, value_range=(-100.0, 900.0))
-    assert result == DataFilter(Trigger.STATUS_VALUE, 50.0)
+    assert result == DataFilter(Trigger.STATUS_VALUE, 50.0, percent=5.0)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
 from gateway.pipeline.flow.image import Image
 from tests.declared_limits import reaches
-from tests.drivers.opcua.served import ServedSite, point
+from tests.drivers.opcua.served import ALL, SITE, ServedSite, point
 from tests.drivers.opcua.subscribing import values_of
 from tests.drivers.opcua.subscription_rig import CURRENT_TIME, Client, _Message, pass_time
 
@@ -297,6 +297,32 @@ def test_reload_keeps_remaining_items_and_reports_removed_nodes(site):
     ]
     # The not-yet-read state of the point in its new layout is not reported.
     assert notifications == [(None, StatusCode.BadNodeIdUnknown), (30.0, 0)]
+
+
+@pytest.mark.parametrize(("size", "expected"), [(5, [(1.0, 0x4000), (1.5, 0)]), (1, [(1.5, 0x4000)])])
+def test_a_new_range_applies_to_percent_deadbands_and_sets_semantics_changed(site, size, expected):
+    client = Client(site)
+    percent = structures.DataChangeFilter(trigger=1, deadband_type=2, deadband_value=10.0)
+    client.monitor(client.subscribe().subscription_id, point("press-1/temp"), queue_size=size, filter=percent)
+
+    def published(*values):
+        for value in values:
+            site.put("press-1/temp", value)
+        client.publish()
+        pass_time(site, 1)
+        message = _Message(client.answers[-1].notification_message)
+        return [(data.value.value, data.status) for _, data in values_of(message)]
+
+    assert published() == [(20.0, 0)]
+    site.reload(ALL, SITE.replace("[0, 200]", "[0, 2]"))
+    assert published(1.0, 1.1, 1.5) == expected
+    assert published(2.0) == [(2.0, 0)]
+
+
+def test_a_renamed_server_keeps_its_certificates(tmp_path):
+    server = ServedSite(tmp_path, text=SITE.replace("role: server", "role: server, uid: old")).server
+    server.set_state_dir(tmp_path)
+    assert server._certificates.folder == tmp_path / "opcua/old"
 
 
 def test_tag_not_scanned_after_reload_does_not_stay_good(site):
