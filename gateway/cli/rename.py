@@ -31,6 +31,8 @@ def rename(
     written as its `uid`, so it keeps its history, totals, alarms, overrides and backlogs. Topics and other
     names that receivers see change. `gateway reload` applies the result.
 
+    A link to devices has no `uid`: what it stores under its name, such as certificates, starts anew.
+
     The exit code is 78 if the configuration has errors, or would have. Nothing is written then.
     """
     from gateway.cli.config_edit import ConfigEdit

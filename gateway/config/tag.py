@@ -241,7 +241,10 @@ class Tag(Model):
         "or `{below: good, above: bad}`.",
     )
     write: Write | None = Field(None, description="Makes the tag writable. Without it the tag is read-only.")
-    uid: Name | None = Field(None, description=UID_DESCRIPTION)
+    # The schema also describes arrays, whose `uid` contains `{n}`.
+    uid: Annotated[Name, WithJsonSchema({"type": "string", "minLength": 1})] | None = Field(
+        None, description=UID_DESCRIPTION
+    )
 
     def value_type(self) -> ValueType:
         """Return the type of the value that the driver provides. Each driver's model implements this."""

@@ -38,7 +38,7 @@ FILES = {  # these write a file, or print one unchanged
     "fleet": "export log support",
 }
 ACTIONS = {
-    "": "reload restore",
+    "": "reload rename restore",
     "app": "change remove revoke",
     "can": "replay",
     "cluster": "delete dismiss drain give-back init join put recover remove resolve restore take-over "

@@ -31,7 +31,9 @@ _PATTERN_KEYS: Final = frozenset({"match", "from", "to", "quality", "expr", "whi
 _FREE_FORM: Final = frozenset({"attributes", "headers", "body", "fields", "enum", "flags"})
 _IN_EXPRESSION: Final = re.compile(r"""'[^']*'|"[^"]*"|[\w*][\w.*/-]*+(?!\s*\()|[\w.]+""")
 _DEVICE_WILDCARD: Final = re.compile(rb"\*[\w.-]*/")
-_VARIABLES: Final = frozenset({"value", "prev", "dt"})
+_NOT_A_TAG: Final = re.compile(
+    r"value|prev|dt|now|and|or|not|if|else|True|False|0x[0-9A-Fa-f]+|[0-9][0-9.]*(?:[eE]-?[0-9]+)?"
+)
 
 Rewrite = Callable[[str, bool], str]
 """`rewrite(text, is_new)` returns a reference with the new names. `is_new`: an operation wrote the text."""
@@ -81,9 +83,14 @@ class NameChanges:
 
         def replace(match: re.Match[str]) -> str:
             word = match[0]
-            if word[0] in "'\"" or word in _VARIABLES or text[match.end() :].lstrip().startswith("("):
+            if word[0] in "'\"" or _NOT_A_TAG.fullmatch(word) or text[match.end() :].lstrip().startswith("("):
                 return word
-            return self.pattern(word, is_new) if "/" in word else self.name((*owner, "tags"), word, is_new)
+            if "/" in word:
+                return self.pattern(word, is_new)
+            if _NOT_A_TAG.fullmatch(name := self.name((*owner, "tags"), word, is_new)):
+                reason = f"{name} has another meaning in an expression that uses {word}: choose another name"
+                raise EditError(reason, path=(*owner, "tags", word))
+            return name
 
         return _IN_EXPRESSION.sub(replace, text)
 
@@ -296,7 +303,7 @@ class _References:
     def _key_rewrite(self, path: Path) -> Rewrite | None:
         if path == ("expose", "*", "points") or self._declared.get(path) == [("device/tag",)]:
             return self._changes.pattern
-        if path[:1] == ("links",) and path[2:3] == ("methods",):
+        if path[:3] == ("expose", "*", "methods"):
             if not path[3:]:  # `device/method`
                 return partial(self._changes.first_part, _DEVICES)
             return self._changes.pattern if path[4:] == ("writes",) else None

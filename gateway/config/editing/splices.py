@@ -54,8 +54,11 @@ def edited_text(document: Document) -> str:
         node, errors = read_text(text, document.name)
         data = None if node is None else to_python(node)
         if (node is None and errors) or not is_same(data or {}, value_of(document.root)):
+            reason = "the YAML here has a form that cannot be changed safely: change it in the editor"
+            if "\r" in document.text.replace("\r\n", ""):
+                reason = "lines end with CR alone, which cannot be changed safely: save the file with LF"
             raise EditError(
-                "the YAML here has a form that cannot be changed safely: change it in the editor",
+                reason,
                 file=document.name,
                 line=document.line_of(splices.replacements[0][0]),
             )

@@ -12,6 +12,7 @@ from pydantic import Field
 
 from drivers.modbus.config import ModbusDevice
 from gateway.config.editing.document import EditError
+from gateway.config.editing.entries import Entries
 from gateway.config.editing.operations import Operation, apply_operations
 from gateway.config.editing.workspace import Workspace
 from gateway.config.load import check, load
@@ -19,6 +20,8 @@ from gateway.config.outlines import outline_of
 from gateway.core.outline import Succession
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
+from gateway.pipeline.plan.tables.tag_table import TagImport, TagTables
 from tests.config.editing.edit_rig import edit
 from tests.config.editing.edit_rig import operation as op
 
@@ -245,3 +248,19 @@ def test_renamed_devices_keep_their_addresses_and_what_was_discovered(tmp_path):
     assert [site.identities.of(name) for name in ("room-1", "hall")] == ["room-1", "room-2"]
     with pytest.raises(EditError, match="discovered"):
         edit(MESSAGES, op("rename", "devices.press.tags.speed", "rpm"))
+
+
+@pytest.mark.parametrize(
+    ("row", "device", "tag", "identity"),
+    [("a,w,", "", "a/w", "a/x"), ("a,copy,x", "", "a/copy", "a/copy"), ("a,w,x", "c", "c/w", "c/w")],
+)
+def test_an_imported_table_neither_drops_nor_copies_a_uid(row, device, tag, identity):
+    workspace = Workspace(
+        MAIN, {MAIN.name: edit(SITE, op("rename", "devices.a.tags.x", "w")).encode()}, kinds()
+    )
+    sheet = read_tag_sheet(f"device,tag,uid,at,type\n{row},hr:9,int16\n".encode(), "tags.csv")
+    operations = TagImport(TagTables(workspace, Entries(workspace)), sheet, device=device).operations
+    assert (
+        site_of(apply_operations(workspace, operations).files[MAIN.name].decode()).identities.of(tag)
+        == identity
+    )

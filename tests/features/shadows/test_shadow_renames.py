@@ -15,7 +15,8 @@ SITE = """version: 1
 gateway: {name: gw}
 links: {bus: {driver: modbus, host: 127.0.0.1}}
 devices:
-  press: {link: bus, unit: 1, tags: {sp: {at: "hr:0", type: int16, write: {}}, mode: {at: "hr:1", type: int16, write: {}}}}
+  press: {link: bus, unit: 1,
+    tags: {sp: {at: "hr:0", type: int16, write: {}}, mode: {at: "hr:1", type: int16, write: {}}}}
   oven: {link: bus, unit: 2, tags: {sp: {at: "hr:0", type: int16, write: {}}}}
 uplinks: {cloud: {kind: mqtt, url: "mqtt://127.0.0.1"}}
 sync: [{match: "*/*", uplink: cloud, topic: "plant/{device}/shadow", within: 1h, both_changed: RULE}]
