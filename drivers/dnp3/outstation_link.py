@@ -20,6 +20,7 @@ from gateway.config.model import Model, Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
 from gateway.config.values import Duration, FileRef, HostPort
 from gateway.core.errors import Problem
+from gateway.core.served_table import Span
 
 LOCAL: Final = 10
 MASTERS_MAX: Final = 8
@@ -214,6 +215,12 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
     def addresses(self) -> dict[str, int]:
         """Return the addresses of all outstations by name. The one at `local` has an empty name."""
         return {"": self.local, **self.outstations}
+
+    def spans_of(self, exposure: Exposure, exposed: Exposed) -> tuple[Span, ...]:
+        assert isinstance(exposure, Dnp3Exposure)
+        assert isinstance(exposed, Dnp3Exposed)
+        station = f"outstation {self.outstations.get(exposure.outstation)} " if exposure.outstation else ""
+        return (Span(f"{station}{exposed.at.family.key}:", exposed.at.index),)
 
     def wire(self) -> str | None:
         return Wiring.wire(self)

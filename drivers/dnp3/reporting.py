@@ -26,6 +26,7 @@ from gateway.core.batch import Batch, Kind
 from gateway.core.bounded import Bound, Level
 from gateway.core.point import Layout
 from gateway.core.quality import Quality
+from gateway.pipeline.flow.addressed_layout import AddressedLayout
 from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
@@ -184,9 +185,13 @@ class Reporter:
             columns = self._served_columns[batch.layout] = frozenset(
                 column
                 for column, points in self._events_of(batch.layout).items()
-                if any(point.event_class == self._class for point in points)
+                if any(self._reports(point, batch.layout) for point in points)
             )
         return columns.issuperset(columns_of(batch))
+
+    def _reports(self, point: ServedPoint, layout: Layout) -> bool:
+        """Return whether a point's events come from this feed. Earlier ones do after a change of class."""
+        return point.event_class == self._class or isinstance(layout, AddressedLayout)
 
     def _events_of_entry(self, entry: Entry) -> Iterator[_PendingEvents]:
         batch = entry.batch
@@ -267,7 +272,7 @@ class Reporter:
             blocks = split_into_blocks(
                 self._events_of(batch.layout),
                 range(len(batch.values)) if batch.columns is None else batch.columns,
-                class_of=lambda served: self._class_of(served) if served.event_class == self._class else 0,
+                class_of=lambda served: self._class_of(served) if self._reports(served, batch.layout) else 0,
                 deadband_of=self._deadband_of,
             )
             self._blocks[batch.layout] = (batch.columns, blocks)

@@ -23,6 +23,7 @@ from gateway.config.values import Duration, FileRef, HostPort, Size, host_port
 from gateway.core.conversion import WireForm
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.served_table import Span
 
 CONNECTIONS_MAX: Final = 256
 CLIENTS_MAX: Final = 16  # client groups; each has its own position in the journal
@@ -147,6 +148,15 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
     def networks(self) -> Mapping[str, tuple[Network, ...]]:
         """Return the networks of each client group. An empty tuple allows any address."""
         return {name: tuple(self.clients.get(name, ())) for name in self.consumers()}
+
+    def spans_of(self, exposure: Exposure, exposed: Exposed) -> tuple[Span, ...]:
+        assert isinstance(exposure, Iec104Exposure)
+        assert isinstance(exposed, Iec104Exposed)
+        station = f"station {exposure.common_address}"
+        value = () if exposed.command_only else (Span(f"{station} address ", exposed.at),)
+        if not exposed.write:
+            return value
+        return (*value, Span(f"{station} command address ", exposed.command_at or exposed.at))
 
     def wire(self) -> str | None:
         return f"listen tcp {self.listen}" if self.listen.port else None

@@ -25,6 +25,7 @@ from gateway.core.conversion import WireForm
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.point_kind import PointKind
+from gateway.core.served_table import Span
 
 CONNECTIONS_MAX: Final = 1024
 _KEYS: Final = {
@@ -117,6 +118,14 @@ class ModbusServerLink(ServerLink):
         description="Permissions of each role in client certificates: `{operator: write, viewer: read}`. "
         "Other roles get exception 1. Default: all clients may read and write.",
     )
+
+    def spans_of(self, exposure: Exposure, exposed: Exposed) -> tuple[Span, ...]:
+        assert isinstance(exposure, ModbusExposure)
+        assert isinstance(exposed, ModbusExposed)
+        space = f"unit {exposure.unit} {str(exposed.at).partition(':')[0]}:"
+        bits = (exposed.is_part and exposed.field().mask) or -1
+        value = Span(space, exposed.at.offset, exposed.count, bits)
+        return (value,) if exposed.quality is None else (value, Span(space, exposed.quality.offset))
 
     def wire(self) -> str | None:
         if self.port is not None:

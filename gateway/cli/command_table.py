@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 # The references are relative to this package. Each names a command, or a function that builds one from the
 # installed drivers or features.
 BUILTIN_COMMANDS: Final = {
+    "addresses": CliCommand("addresses:addresses", "set up", "Pin served addresses, or accept their move."),
     "check": CliCommand("check:check", "set up", "Check a configuration for errors."),
     "import": CliCommand(
         "importing:import_command", "set up", "Import register lists and foreign configurations."

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from gateway.config.site import Site
 from gateway.core.point import Layout
+from gateway.pipeline.flow.addressed_layout import AddressedLayout
 from gateway.pipeline.flow.image import stale_after_ns
 
 T = TypeVar("T")
@@ -15,8 +16,8 @@ T = TypeVar("T")
 def served_columns(served: Iterable[tuple[str, T]]) -> Callable[[Layout], Mapping[int, tuple[T, ...]]]:
     """Return a function that maps a layout to the served items of each column.
 
-    `served` contains (point name, item) pairs. Points are matched by name, because the journal also has
-    layouts of earlier configurations.
+    `served` contains (point name, item) pairs for one station's points with events, in the order of the
+    configuration. The gateway gives the events of earlier configurations an `AddressedLayout`.
     """
     by_name: dict[str, tuple[T, ...]] = {}
     for name, item in served:
@@ -28,6 +29,9 @@ def served_columns(served: Iterable[tuple[str, T]]) -> Callable[[Layout], Mappin
         if by_column is None:
             columns = enumerate(layout.points)
             by_column = {column: by_name[point.name] for column, point in columns if point.name in by_name}
+            if isinstance(layout, AddressedLayout):
+                chosen = layout.occurrences
+                by_column = {at: items[chosen[at] : chosen[at] + 1] for at, items in by_column.items()}
             cache[layout] = by_column
         return by_column
 

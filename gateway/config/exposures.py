@@ -213,6 +213,7 @@ class Exposures:
             expected = "one entry for each device, because addresses would shift as devices come and go"
             self._errors.add((stride.place, found_text, expected))
             return
+        is_derived = "*" in key and "at" in node.items
         model: Exposed | None = None
         for number, (owner, point, tag_model) in enumerate(matched):
             if model is None or by:  # without a stride, all points share one model
@@ -250,6 +251,7 @@ class Exposures:
                 path=path,
                 declared_traits=self._shared_traits.setdefault(traits, traits),
                 terms=_write_terms(tag_model) if model.write else _NO_TERMS,
+                step=number if is_derived else None,
             )
 
 

@@ -20,6 +20,7 @@ from gateway.core.command_topics import REQUEST, is_direct_method, is_one_topic,
 from gateway.core.conversion import WireForm
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.served_table import Span
 
 
 def _zone_name(value: object) -> str:
@@ -180,6 +181,13 @@ class ServerLink(Link):
 
     timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]  # not configurable: a server does not read devices
 
+    accept_moves: str = Field(
+        "",
+        pattern=r"^(m[0-9a-f]{8}( +|$))*$",
+        description="Code from the change plan that lets a pattern give addresses to other tags. It accepts "
+        "only the listed moves. Separate several codes with spaces. See served-addresses.md.",
+    )
+
     guard: ClassVar[str] = "transport: tls, or allow: with the permitted clients"
     """The keys that restrict who can connect, for the warning about open servers."""
 
@@ -192,6 +200,16 @@ class ServerLink(Link):
     def unauthenticated_address(self) -> HostPort | None:
         """Return the listen address if any client can connect without authentication, otherwise None."""
         return None
+
+    def spans_of(self, exposure: Exposure, exposed: Exposed) -> tuple[Span, ...]:
+        """Return the addresses that a point with the key `at` occupies, starting with that one.
+
+        They are stored, and compared with those of later configurations.
+        """
+        at = exposed.place("")
+        space = at.rstrip("0123456789")
+        station = "".join(f"{key} {value} " for key, value in exposure if type(value) is int)
+        return (Span(station + space, int(at.removeprefix(space) or 0)),)
 
 
 class EventServerLink(ServerLink):

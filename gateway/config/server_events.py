@@ -10,6 +10,7 @@ import msgspec
 from gateway.config.models import Exposure
 from gateway.config.site import ExposedPoint, ExposeRule
 from gateway.core.point import INTERNAL_PREFIX, Point, ValueType
+from gateway.core.served_table import HELD_PREFIX
 
 
 class ServerEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,7 +35,7 @@ def server_events(rules: Iterable[ExposeRule]) -> Iterator[ServerEvent]:
     for rule in rules:
         device = f"{INTERNAL_PREFIX}server {rule.model.server}"
         for exposed in rule.points:
-            for event_kind in exposed.model.notes:
+            for event_kind in () if exposed.device.startswith(HELD_PREFIX) else exposed.model.notes:
                 tag = f"{exposed.point.name} {event_kind}"
                 occurrences[device, tag] += 1
                 if occurrences[device, tag] > 1:

@@ -161,6 +161,7 @@ class ExposedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     path: Path_
     declared_traits: PointTraits | None = None  # None: they follow from the type
     terms: WriteTerms = WriteTerms()
+    step: int | None = None  # its position among the matches, if a pattern gives it an address
 
     @property
     def traits(self) -> PointTraits:

@@ -21,7 +21,14 @@ from gateway.core.service import Part
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
-from gateway.disk.state_directory import EARLIER_TAGS, PUBLISH_RULES, PULSES, RENAMED_UPLINKS
+from gateway.disk.state_directory import (
+    EARLIER_TAGS,
+    PUBLISH_RULES,
+    PULSES,
+    RENAMED_UPLINKS,
+    SERVED_ADDRESSES,
+    SERVED_EVENTS,
+)
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
@@ -33,6 +40,8 @@ from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.earlier_tags import EarlierTags
 from gateway.pipeline.delivery.ledger import Ledger
 from gateway.pipeline.delivery.losses import LossRegister
+from gateway.pipeline.delivery.served.addresses import ServedAddresses
+from gateway.pipeline.delivery.served.earlier_events import EarlierEvents
 from gateway.pipeline.delivery.server_event_log import ServerEventLog
 from gateway.pipeline.delivery.stored_consumers import StoredConsumers
 from gateway.pipeline.delivery.stored_rules import StoredRules
@@ -136,6 +145,20 @@ class Core:
             ledger=Ledger(store.journal, store.spool, losses, consumers.label),
             fail=fail,
         )
+        self.addresses: Final = ServedAddresses(
+            AtomicFile(filesystem, state / SERVED_ADDRESSES), store.probation
+        )
+        self.addresses.prepare(compiled)
+        self.earlier_events: Final = EarlierEvents(
+            filesystem,
+            state / SERVED_EVENTS,
+            addresses=self.addresses,
+            deliveries=self.deliveries,
+            journal=store.journal,
+            hub=self.hub,
+            worker=reading,
+            ownerless=store.ownerless,
+        )
         self.commands: Final = CommandDispatcher(
             gatekeeper=gatekeeper,
             clock=clock,
@@ -190,7 +213,8 @@ class Core:
         `connect(compiled)` returns the subscriptions of the services.
         """
         site, layouts = compiled.site, compiled.layouts
-        self.deliveries.set_site(site, compiled.journal_layouts)
+        self.deliveries.set_site(self.addresses.site, compiled.journal_layouts)
+        self.earlier_events.set_site(site)
         self._journal.set_copies(self.deliveries.in_journal(compiled.history_copies))
         streams: list[Subscription] = [
             *self.deliveries.streams(),
@@ -245,6 +269,7 @@ class Core:
         self.overrides.expire()
         self._calculated.maintain()
         self.server_events.maintain()
+        self.earlier_events.each_second()
 
     async def stop(self) -> None:
         """Stop the links, save the counters and server events, and flush the journal."""

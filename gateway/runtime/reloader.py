@@ -141,6 +141,7 @@ class Reloader:
             self._reject(reasons)
             return
         log_plan(plan)
+        await self._worker.run(partial(self._core.addresses.prepare, compiled, is_rollback=is_rollback))
         self._status.refused = ()
         has_waited = await self._core.links.finish_commands(compiled, self._core.busy_devices)
         if (await self._core.links.drain(compiled) or has_waited) and self._is_stopping():

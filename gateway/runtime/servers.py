@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +14,7 @@ import msgspec
 from gateway.aio.listener_bound import CONNECTIONS
 from gateway.aio.supervisor import Supervisor
 from gateway.core.alarms import Alarms, AlarmServer, FaultReportingDriver, ReportedAlarms
+from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
@@ -31,10 +32,17 @@ from gateway.core.driver import (
     ReadsHistory,
 )
 from gateway.core.frames import FrameLog
+from gateway.core.point import Layout
 from gateway.core.ports import LogsEvents, ServerEventLog
+from gateway.core.quality import BAD, CONFIG_FAULT
+from gateway.core.service import ServiceHealth
+from gateway.core.snapshot import Snapshot
 from gateway.core.written_values import UsesWrittenValues, WrittenValues
 from gateway.pipeline.bridges.bridged_commands import BridgedCommandService, RejectionAuditingService
 from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.delivery.served.addresses import ServedAddresses
+from gateway.pipeline.delivery.served.earlier_events import EarlierEvents
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.service import FlowService, Subscription
 from gateway.pipeline.plan.compiled import Compiled
@@ -78,6 +86,8 @@ class Servers(FlowService[Compiled]):
         clock: Clock,
         commands: RejectionAuditingService,
         deliveries: Deliveries,
+        addresses: ServedAddresses,
+        earlier_events: EarlierEvents,
         event_log: ServerEventLog,
         image: Callable[[], Image],
         state: Path,
@@ -94,6 +104,8 @@ class Servers(FlowService[Compiled]):
         self._clock: Final = clock
         self._commands: Final = BridgedCommandService(commands)
         self._deliveries: Final = deliveries
+        self._addresses: Final = addresses
+        self._earlier_events: Final = earlier_events
         self._event_log: Final = event_log
         self._image: Final = image
         self._state: Final = state
@@ -120,7 +132,8 @@ class Servers(FlowService[Compiled]):
         """Start the servers that are not running yet, and bind all servers to the current configuration's
         values.
         """
-        snapshot = self._image().snapshot
+        image = self._image()
+        snapshot = cache(partial(self._snapshot, image)) if self._addresses.warnings else image.snapshot
         for name, parts in section.servers.items():
             server = self._running.get(name)
             if server is None:
@@ -145,10 +158,27 @@ class Servers(FlowService[Compiled]):
             running_server.driver.bind(snapshot)
             self._attach_alarms(running_server)
             for consumer, feed in running_server.feeds_by_consumer.items():
+                if isinstance(feed, DeliveryQueue):
+                    self._earlier_events.attach(consumer, feed)
                 feed.connect(self._deliveries.lanes_of(consumer))
                 self._deliveries.attach(consumer, feed.wake)
             if server is None:
                 self._supervisor.spawn(running_server.task, running_server.driver.run)
+
+    def _snapshot(self, image: Image, layout: Layout) -> Snapshot:
+        """Return the live values of a layout, or bad ones for the placeholders of held addresses."""
+        if image.has(layout):
+            return image.snapshot(layout)
+        snapshot = Snapshot(layout)
+        batch = Batch(
+            layout=layout,
+            values=(None,) * len(layout),
+            quality=BAD | CONFIG_FAULT,
+            received_ns=self._clock.wall_ns(),
+            monotonic_ns=self._clock.monotonic_ns(),
+        )
+        snapshot.update(batch, 1)
+        return snapshot
 
     def _attach_alarms(self, server: Server) -> None:
         alarms = self._alarms()
@@ -179,6 +209,7 @@ class Servers(FlowService[Compiled]):
             await self._supervisor.stop(server.task)
             for consumer in server.feeds_by_consumer:
                 self._deliveries.detach(consumer)
+                self._earlier_events.detach(consumer)
         return len(changed)
 
     async def reload(self, section: Compiled) -> bool:
@@ -190,6 +221,9 @@ class Servers(FlowService[Compiled]):
         """Stop all servers concurrently."""
         tasks = [server.task for server in self._running.values()]
         await asyncio.gather(*[self._supervisor.stop(task, timeout_s=STOP_S) for task in tasks])
+        for server in self._running.values():
+            for consumer in server.feeds_by_consumer:
+                self._earlier_events.detach(consumer)
 
     def on_command_result(self, command: Command, result: CommandResult) -> None:
         """Pass a command's result to the servers that report it to their clients as an event."""
@@ -225,7 +259,14 @@ class Servers(FlowService[Compiled]):
             convert = partial(
                 server_component, name, task=server.task, levels=levels, feeds=driver.feeds.values()
             )
-            yield self._reports.convert_report(driver, spec, now_ns, convert)
+            component = self._reports.convert_report(driver, spec, now_ns, convert)
+            if warning := self._addresses.warnings.get(name):
+                component = msgspec.structs.replace(component, warnings=(*component.warnings, warning))
+            yield component
+
+    def health(self) -> ServiceHealth:
+        """Name the events that are set aside, and the files that cannot be read or written."""
+        return ServiceHealth(warnings=self._earlier_events.warnings(), notices=self._earlier_events.notices())
 
     def summary(self) -> str:
         """Return a summary of how many servers are up, or "" if there are none."""

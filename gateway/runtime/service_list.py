@@ -41,6 +41,8 @@ def _servers(ports: Ports) -> Service[Any]:
         clock=ports.site_clock,
         commands=ports.host(CommandDispatcher),
         deliveries=ports.host(Deliveries),
+        addresses=ports.host(Core).addresses,
+        earlier_events=ports.host(Core).earlier_events,
         event_log=ports.host(Core).server_events,
         image=lambda: ports.host(Hub).image,
         state=ports.state,

@@ -39,6 +39,7 @@ FILES = {  # these write a file, or print one unchanged
 }
 ACTIONS = {
     "": "reload rename restore",
+    "addresses": "accept pin",
     "app": "change remove revoke",
     "can": "replay",
     "cluster": "delete dismiss drain give-back init join put recover remove resolve restore take-over "

@@ -24,6 +24,7 @@ from gateway.config.editing.document import (
 )
 from gateway.config.editing.inherited import array_of, inherited_settings, inherited_tag
 from gateway.config.editing.name_settings import keep_name_settings
+from gateway.config.editing.pinning import has_address_patterns, keep_addresses
 from gateway.config.editing.references import NameChanges, update_references
 from gateway.config.editing.rule_uids import RuleIdentities
 from gateway.config.editing.short_forms import merged, override_for, replacement, updated, with_value
@@ -75,8 +76,8 @@ def apply_operations(
 ) -> EditResult:
     """Apply operations in order, and return the edited files. Raises `EditError`.
 
-    Each file is parsed and written once. For `placeholder`, see `FormValues`. Entries keep their identity;
-    `saved` is needed if the workspace is a draft.
+    Each file is parsed and written once. For `placeholder`, see `FormValues`. Entries keep their identity,
+    and served points their addresses; `saved` is needed if the workspace is a draft.
     """
 
     def texts() -> list[bytes]:
@@ -99,7 +100,10 @@ def apply_operations(
     keep_identities(workspace, saved)
     if rules is not None:
         rules.write()
-    return EditResult(files=workspace.edited_files(), paths=paths, names=names)
+    files = workspace.edited_files()
+    if files and has_address_patterns(workspace):
+        files |= keep_addresses(saved(), workspace.with_files(files))
+    return EditResult(files=files, paths=paths, names=names)
 
 
 def _has_tags(path: Path) -> bool:

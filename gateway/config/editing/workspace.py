@@ -10,6 +10,8 @@ from functools import cached_property
 from pathlib import Path as FilePath
 from typing import Any, Final
 
+import msgspec
+
 from gateway.config.editing.document import Collection, Document, EditError, Entry, Path, value_of
 from gateway.config.editing.splices import edited_text
 from gateway.config.faults import Collector
@@ -17,7 +19,9 @@ from gateway.config.feature_sections import top_level_keys
 from gateway.config.features import HOST_NAMED
 from gateway.config.files import read_files
 from gateway.config.kinds import Kinds
+from gateway.config.load import check
 from gateway.config.maps import Maps
+from gateway.config.site import Site
 from gateway.config.sources import Sources
 from gateway.config.tree import Key, Mapping, Node, Sequence, to_python, walk
 from gateway.core.errors import ConfigError
@@ -52,6 +56,7 @@ class Workspace:
         self.kinds: Final = kinds
         self.listed: Final = frozenset(top_level_keys().listed)
         self._directory: Final = main_file.parent
+        self._changes: Final = changes
         self._read_only: Final = read_only
         self._reasons: Final[dict[str, str]] = {}
         self._errors: Final[dict[str, EditError]] = {}
@@ -68,6 +73,15 @@ class Workspace:
         self._suspect: Final = {self.name_of(file) for file in errors.files()}
         self.main: Final = self.name_of(str(main_file))
         Maps.of_site(main_file, kinds.maps, sources).use(self.root, Collector())
+
+    def with_files(self, files: MappingOf[str, bytes]) -> Workspace:
+        """Return a new workspace in which these files are replaced too."""
+        return Workspace(self._directory / self.main, {**self._changes, **files}, self.kinds, self._read_only)
+
+    def site(self) -> Site | None:
+        """Validate the configuration as it was before any operation. Return None if it has errors."""
+        instead = {self._directory / name: data for name, data in {**self._changes, **self.contents}.items()}
+        return check(self._directory / self.main, msgspec.structs.replace(self.kinds, instead=instead)).site
 
     def name_of(self, file: str) -> str:
         """Return the name of the file of a position in `root`. It is absolute outside the directory."""

@@ -33,6 +33,8 @@ OPERATING_DATA: Final[dict[str, tuple[str, ...]]] = {
         names.PUBLISH_RULES,
         names.EARLIER_TAGS,
         names.RETAINED,
+        names.SERVED_ADDRESSES,
+        names.SERVED_EVENTS,
         names.OWNERLESS,
         names.LOSSES,
         names.UNSAVED_LOSSES,

@@ -9,6 +9,7 @@ from gateway.core.command import SET, Action, Assignment, CommandResult, Outcome
 from gateway.core.point import INTERNAL_PREFIX, Value
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
+from gateway.core.served_table import HELD_PREFIX
 from gateway.pipeline.bridges.route import InverseMapping
 from gateway.pipeline.translate.command import RejectedCommand
 
@@ -34,6 +35,8 @@ class BridgedCommandService:
 
     def offline_reason(self, device: str) -> str:
         """Return why the device is offline, as in `CommandService.offline_reason`."""
+        if device.startswith(HELD_PREFIX):
+            return ""
         return self._commands.offline_reason(device.removeprefix(INTERNAL_PREFIX))
 
     async def command(
@@ -48,6 +51,8 @@ class BridgedCommandService:
         action: Action = SET,
     ) -> CommandResult:
         """Execute a command, redirected to the underlying tag if the point has an inverse mapping."""
+        if device.startswith(HELD_PREFIX):
+            return await self._reject_held(device, tag, value, issuer, action)
         inverse = self._inverses.get((device, tag))
         if inverse is None:
             return await self._commands.command(
@@ -72,6 +77,10 @@ class BridgedCommandService:
         """Execute a command with several values, each redirected as in `command`."""
         redirected = []
         for assignment in assignments:
+            if assignment.device.startswith(HELD_PREFIX):
+                return await self._reject_held(
+                    assignment.device, assignment.tag, assignment.value, issuer, assignment.action
+                )
             inverse = self._inverses.get((assignment.device, assignment.tag))
             if inverse is None:
                 redirected.append(assignment)
@@ -98,6 +107,8 @@ class BridgedCommandService:
         action: Action = SET,
     ) -> CommandResult:
         """Audit and report a rejected command under the name of the underlying tag."""
+        if device.startswith(HELD_PREFIX):
+            return await self._reject_held(device, tag, value, issuer, action)
         if (inverse := self._inverses.get((device, tag))) is not None:
             device, tag = inverse.device, inverse.tag
         return await self._commands.reject(
@@ -108,6 +119,8 @@ class BridgedCommandService:
         self, device: str, tag: str, value: Value, *, issuer: str, action: Action = SET
     ) -> CommandResult:
         """Select a point, redirected to the underlying tag if it has an inverse mapping."""
+        if device.startswith(HELD_PREFIX):
+            return await self._reject_held(device, tag, value, issuer, action)
         inverse = self._inverses.get((device, tag))
         if inverse is None:
             return await self._commands.select(device, tag, value, issuer=issuer, action=action)
@@ -121,6 +134,15 @@ class BridgedCommandService:
     async def cancel(self, selection: str) -> None:
         """Cancel a selection in the wrapped service."""
         await self._commands.cancel(selection)
+
+    async def _reject_held(
+        self, device: str, tag: str, value: Value, issuer: str, action: Action
+    ) -> CommandResult:
+        device, tag = device.removeprefix(HELD_PREFIX), tag.partition(" ")[0]  # without its `expr`
+        reason = f"the address belonged to another output, and its move to {device}/{tag} is not accepted"
+        return await self._commands.reject(
+            device, tag, value, issuer=issuer, reason=reason, cause=RefusalCause.INHIBITED, action=action
+        )
 
     async def _reject(self, rejection: RejectedCommand, issuer: str) -> CommandResult:
         await self._commands.refuse(rejection, issuer=issuer)

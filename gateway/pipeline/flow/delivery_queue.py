@@ -3,9 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import Protocol
 
 from gateway.pipeline.flow.byte_shares import ByteShares, Sender, weighted_sender
 from gateway.pipeline.flow.outbox import Entry, Outbox
+
+
+class EntryRelay(Protocol):
+    """Changes, withholds or adds entries on their way from the outboxes to a server."""
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether it has entries of its own to deliver."""
+        ...
+
+    def take(self, take_stored: Callable[[], Entry | None]) -> Entry | None:
+        """Return the next entry to send. `take_stored()` returns the next one of the outboxes."""
+        ...
 
 
 class DeliveryQueue:
@@ -25,6 +39,7 @@ class DeliveryQueue:
         """
         self.wake = on_wake
         self.is_online = False
+        self.relay: EntryRelay | None = None  # set by the gateway; applies to `take`
         self._lanes: tuple[tuple[Outbox, ...], ...] = ()
         self._shares: tuple[Sender, ...] = ()  # one sender per lane
         self._urgent: frozenset[Outbox] = frozenset()
@@ -56,6 +71,9 @@ class DeliveryQueue:
 
     def take(self) -> Entry | None:
         """Return an entry from the highest-priority lane that has one. Outboxes of a lane share by bytes."""
+        return self._take_stored() if self.relay is None else self.relay.take(self._take_stored)
+
+    def _take_stored(self) -> Entry | None:
         for shares in self._shares:
             entry = shares.take()
             if entry is not None:
@@ -95,6 +113,8 @@ class DeliveryQueue:
     @property
     def is_behind(self) -> bool:
         """Whether records remain to be read from the journal."""
+        if self.relay is not None and self.relay.is_behind:
+            return True
         return any(outbox.has_backlog for outbox in self.outboxes())
 
     @property

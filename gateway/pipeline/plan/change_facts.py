@@ -9,6 +9,7 @@ import msgspec
 
 from gateway.config.features import InstalledFeature, features
 from gateway.config.outlines import outline_of
+from gateway.config.served_tables import served_table
 from gateway.core.change_plan import Description, encode_facts, unchecked
 from gateway.pipeline.plan.calculation_changes import calculation_facts
 from gateway.pipeline.plan.changed_names import other_names
@@ -17,6 +18,7 @@ from gateway.pipeline.plan.consumers import delivery_facts
 from gateway.pipeline.plan.history_facts import history_facts
 from gateway.pipeline.plan.limit_changes import limit_facts
 from gateway.pipeline.plan.retained_changes import retaining_rules
+from gateway.pipeline.plan.served_facts import named_addresses
 
 _log = logging.getLogger("gateway.config")
 
@@ -45,6 +47,8 @@ def _feature_facts(feature: InstalledFeature, compiled: Compiled) -> Iterator[ms
 
 def _facts(compiled: Compiled) -> Iterator[msgspec.Struct | None]:
     """Yield what each owner of state needs besides the outline. Facts are stored, so they hold no secret."""
+    yield served_table(compiled.site)
+    yield named_addresses(compiled.site)
     yield delivery_facts(compiled.site)
     yield history_facts(compiled.site)
     yield retaining_rules(compiled.site)

@@ -345,7 +345,7 @@ def test_rejected_records_stay_set_aside_until_they_have_an_outcome(play, action
         ("driver: dnp3, role: outstation, local: 10, masters: {main: 1}", "ai:0"),
     ],
 )
-def test_events_that_a_server_no_longer_exposes_are_dropped(play, link, point):
+def test_events_that_a_server_no_longer_exposes_are_set_aside(play, link, point):
     address, _, keys = point.partition(",")
     text = f"""{DEVICE}  s: {{{link}, listen: "127.0.0.1:2404"}}
 bridge: [{{from: d/a, to: {{point: "s/{address}", {keys}}}}}]
@@ -359,7 +359,8 @@ bridge: [{{from: d/a, to: {{point: "s/{address}", {keys}}}}}]
         await asyncio.sleep(5)
         writer.close()
         assert (await site.account())["kind"] == "server"
-        assert (await site.losses())["not_configured"] >= 5
+        assert (await site.account())["set_aside"] >= 5
+        assert not await site.losses()
 
     play(story)
 

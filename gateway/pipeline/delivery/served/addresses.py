@@ -1,0 +1,154 @@
+"""Remembers the served addresses, and takes those that have moved by accident out of service."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Mapping
+from typing import Final, NamedTuple
+
+import msgspec
+
+from gateway.config.served_tables import served_table
+from gateway.config.site import Site
+from gateway.core.address_moves import Comparison, Move, remedy
+from gateway.core.errors import StorageError
+from gateway.core.probation import Probation
+from gateway.core.served_table import ServedTable
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.record import Position
+from gateway.pipeline.delivery.served.stored_tables import (
+    Period,
+    Reference,
+    StoredTables,
+    pack,
+    read_versioned,
+)
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.held_addresses import hold_addresses
+
+_log = logging.getLogger("gateway.links")
+
+_SPARE_PERIODS: Final = 4  # kept without a backlog, because a power cut can undo acknowledgements
+_NAMED: Final = 5  # addresses that a warning lists
+
+
+class _Prepared(NamedTuple):
+    site: Site  # with placeholders at the held addresses
+    references: tuple[Reference, ...]
+    table: bytes
+    moves: Mapping[str, list[Move]]
+
+
+class ServedAddresses:
+    """The tables of a running gateway. Each configuration goes through `prepare` and then `commit`."""
+
+    def __init__(self, file: AtomicFile, probation: Probation) -> None:
+        self.stored = StoredTables()
+        self.warnings: Mapping[str, str] = {}  # about held addresses, by link name
+        self.read_error = self.write_error = ""
+        self._file: Final = file
+        self._probation: Final = probation
+        self._prepared: _Prepared | None = None
+        try:
+            self.stored = read_versioned(file, StoredTables) or self.stored
+        except StorageError as error:
+            self.read_error = f"cannot check whether served addresses have moved: {error}"
+            _log.error("cannot read the table of served addresses", extra={"reason": str(error)})
+        probation.on_end(lambda: self._store(msgspec.structs.replace(self.stored, confirmed=())))
+
+    def compare(self, table: ServedTable) -> Comparison | None:
+        """Compare a proposed table with the stored ones. Return None if it is the active one."""
+        stored, digest = self.stored, pack(table)[0]
+        if stored.references == (Reference(digest),):
+            return None
+        return Comparison(stored.earlier(stored.references_for(digest)), table)
+
+    def prepare(self, compiled: Compiled, *, is_rollback: bool = False) -> None:
+        """Replace the servers of `compiled` that have moves which are not accepted. Safe in a thread."""
+        stored, site = self.stored, compiled.site
+        if site.version == stored.site_version and len(stored.references) == 1:
+            data = stored.tables.get(stored.references[0].table, b"")
+            self._prepared = _Prepared(site, stored.references, data, {})
+            return
+        table = served_table(site)
+        digest, data = pack(table)
+        references, moves = stored.references_for(digest), {}
+        if references != (Reference(digest),):
+            moves = Comparison(stored.earlier(references), table).unaccepted()
+        if is_rollback:
+            moves = {name: items for name, items in moves.items() if any(move.is_held for move in items)}
+        held = {name: tuple([move.row for move in items]) for name, items in moves.items()}
+        reference = Reference(digest, held)
+        earlier = [item for item in references if held and item != reference]
+        self._prepared = _Prepared(hold_addresses(compiled, held), (*earlier, reference), data, moves)
+
+    @property
+    def site(self) -> Site:
+        """The prepared configuration as the servers see it: held addresses have no events."""
+        assert self._prepared is not None
+        return self._prepared.site
+
+    def commit(
+        self,
+        position: Position,
+        servers: dict[str, str],
+        *,
+        has_backlog: Callable[[Position], bool],
+        in_use: Collection[str],
+    ) -> None:
+        """Make the prepared table that of the records after `position`.
+
+        `servers` is as in `Period`. `has_backlog(position)` returns whether events up to there may wait.
+        The tables with the digests `in_use` are kept.
+        """
+        prepared, stored = self._prepared, self.stored
+        assert prepared is not None
+        self.warnings = {name: _warning(name, moves) for name, moves in prepared.moves.items()}
+        for name, warning in self.warnings.items():
+            _log.error("served addresses have moved", extra={"link": name, "reason": warning})
+        reference = prepared.references[-1]
+        if not reference.table and not stored.references:
+            return
+        periods = [period for period in stored.periods if period.start <= position]
+        if not periods or (periods[-1].reference, periods[-1].servers) != (reference, servers):
+            periods.append(Period(position if periods else (0, 0), reference, servers))
+        while len(periods) > _SPARE_PERIODS and not has_backlog(periods[1].start):
+            del periods[0]
+        confirmed = (stored.confirmed or stored.references) if self._probation.is_active else ()
+        references = (*prepared.references, *confirmed, *(period.reference for period in periods))
+        needed = {*in_use, *(item.table for item in references)}
+        tables = stored.tables | {reference.table: prepared.table}
+        self._store(
+            StoredTables(
+                site_version=prepared.site.version,
+                tables={digest: data for digest, data in tables.items() if digest in needed},
+                references=prepared.references,
+                confirmed=confirmed,
+                periods=tuple(periods),
+            )
+        )
+
+    def retry(self) -> None:
+        """Repeat a write that has failed."""
+        if self.write_error:
+            self._store(self.stored)
+
+    def _store(self, stored: StoredTables) -> None:
+        """Write the file. This blocks, because no record may reach the disk before its table does."""
+        if stored == self.stored and not self.write_error:
+            return
+        self.stored = stored
+        try:
+            self._file.write(msgspec.json.encode(stored))
+        except StorageError as error:
+            if not self.write_error:
+                _log.error("cannot save the table of served addresses", extra={"reason": str(error)})
+            self.write_error = f"cannot save the table of served addresses: {error}"
+        else:
+            self.write_error = ""
+
+
+def _warning(server: str, moves: list[Move]) -> str:
+    listed = ", ".join(move.text for move in moves[:_NAMED])
+    more = f" and {len(moves) - _NAMED} more" if len(moves) > _NAMED else ""
+    return f"moved addresses are bad and refuse commands: {listed}{more}. {remedy(server, moves)[:-1]}"

@@ -1,0 +1,61 @@
+"""Decides whether an address still means what it did when an event was accepted for it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, TypeAlias
+
+from gateway.core.address_moves import EarlierTable
+from gateway.core.outline import Succession
+from gateway.core.point import Point, ValueType
+from gateway.core.served_table import EventSource, Row
+from gateway.pipeline.flow.addressed_layout import AddressedLayout
+from gateway.pipeline.translate.stored_units import is_unit_changed
+
+SourceId: TypeAlias = tuple[int, int]
+"""The index of a row among those of its server, and that of an event source in the row."""
+
+
+class EventRoutes:
+    """The routes from one server of an earlier table to one of the current table."""
+
+    def __init__(self, old: EarlierTable, old_server: str, new: EarlierTable, new_server: str) -> None:
+        succession = Succession(old.table.outline, new.table.outline)
+        current = {(row.spans[0], source.kind): (row, source) for _, row, source in _sources(new, new_server)}
+        self.sources: Final[dict[tuple[str, str], list[SourceId]]] = {}  # by group and name in the journal
+        self.reasons: Final[dict[SourceId, str]] = {}  # for each source whose events cannot be sent
+        self.columns: Final[dict[SourceId, int]] = {}  # for each other source, in `layout`
+        self.targets: Final[list[EventSource]] = []  # by column
+        points = []
+        for key, row, source in _sources(old, old_server):
+            for group in source.groups:
+                self.sources.setdefault((group, source.point), []).append(key)
+            now, target = current.get((row.spans[0], source.kind), (None, source))
+            if reason := _difference(succession, row, now):
+                self.reasons[key] = f"{row.spans[0]} ({row.tag}) {reason}"
+                continue
+            self.columns[key] = len(points)
+            self.targets.append(target)
+            device, _, tag = target.point.partition("/")
+            points.append(Point(device=device, tag=tag, type=row.type))
+        self.groups: Final = {group for group, _ in self.sources}
+        self.layout: Final = AddressedLayout(points, [target.occurrence for target in self.targets])
+
+
+def _sources(side: EarlierTable, server: str) -> Iterator[tuple[SourceId, Row, EventSource]]:
+    held = set(side.held.get(server, ()))
+    for index, row in enumerate(side.table.servers.get(server, ())):
+        if index not in held:
+            yield from (((index, number), row, source) for number, source in enumerate(row.events))
+
+
+def _difference(succession: Succession, old: Row, new: Row | None) -> str:
+    if new is None:
+        return "no longer sends these events"
+    before, after = succession.old.tag(old.tag), succession.new.tag(new.tag)
+    if before is None or after is None or not succession.is_same_field_point(old.tag, new.tag):
+        return "serves another field point"
+    if is_unit_changed(before.unit, after.unit):
+        return f"is in {after.unit} instead of {before.unit}"
+    is_exact = old.type is new.type or (old.type, new.type) == (ValueType.INT, ValueType.FLOAT)
+    return "" if is_exact and old.form == new.form else "has another type, scale or expr"
