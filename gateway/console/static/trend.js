@@ -132,6 +132,7 @@ export class Trend {
       await this.load(); // with shorter steps
       return;
     }
+    this.legend().forEach((row, number) => "past" in row.dataset && describePast(row, this.data.series[number]));
     this.lines = this.legend().map(describe);
     this.redraw();
     this.element.removeAttribute("aria-busy");
@@ -223,7 +224,9 @@ export class Trend {
     const ratio = plot.ctx.canvas.width / plot.width;
     const painter = new Painter(plot, { data: this.data, lines: this.lines, em: this.em * ratio, now: this.now, isFitted: Boolean(this.#fitted) });
     painter.paint(this.lanes.map((lane) => ({ ...lane, top: lane.top * ratio, height: lane.height * ratio })));
+    const omitted = this.data.series.filter((line) => line.omitted).map((line) => `${line.name} (${line.omitted.join(", ")})`);
     if (!this.lanes.length) this.#hint = "Text cannot be plotted.";
+    else if (omitted.length) this.#hint = `Earlier values cannot be converted and are not plotted: ${omitted.join(", ")}.`;
     else if (!extentOf(this.data)) this.#hint = "No data in this time range.";
     else this.#hint = painter.hasGap ? "Shaded areas have no good values." : "";
     this.#showNote();
@@ -264,6 +267,13 @@ export class Trend {
 function describe(widget) {
   const { name, type, unit = "" } = widget.dataset;
   return { ...formatOf(widget), name, type, unit, digits: new SteadyDigits() };
+}
+
+/** Gives the legend's row of a removed tag the type, unit and labels that its history has. */
+function describePast(row, { type = "float", unit = "", labels, low }) {
+  if (!low?.some((value) => value !== null)) return;
+  Object.assign(row.dataset, { type, unit }, labels && { labels: JSON.stringify(labels) });
+  row.querySelector(".unit").textContent = unit;
 }
 
 /** Formats the range of values in one step. */

@@ -142,7 +142,8 @@ if (form) {
   form.addEventListener("submit", (event) => {
     event.preventDefault();
     find().then((matches) => {
-      const name = matches.includes(field.value) ? field.value : matches.length === 1 ? matches[0] : undefined;
+      const isPast = !matches.length && /^[^\s/*]+\/[^\s/*]+$/.test(field.value); // a removed tag may have a history
+      const name = isPast || matches.includes(field.value) ? field.value : matches.length === 1 ? matches[0] : undefined;
       if (name === undefined) problem.textContent = matches.length ? "Several tags match. Choose one from the list." : "No matching tags.";
       else {
         field.value = "";
