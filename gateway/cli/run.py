@@ -64,6 +64,8 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     from gateway.aio.loop import run as run_loop
     from gateway.cli.site_state import announce_state, record_state
     from gateway.config.load import load
+    from gateway.core.formats import GATEWAY
+    from gateway.disk.format_marks import check_part
     from gateway.pipeline.plan.kinds import kinds
     from gateway.pipeline.plan.plugins import missing_drivers
     from gateway.runtime.runtime import EXIT_RESTART, Gateway
@@ -72,6 +74,7 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     # the watchdog kills the process with SIGABRT: the log then shows each thread's traceback
     faulthandler.enable(2)
     state_dir = state or state_directory()
+    check_part(state_dir, GATEWAY)
     _run_requested_steps(config, state_dir)
     _register(state_dir)
     console = _console_child(state_dir) if with_console else None

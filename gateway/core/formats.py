@@ -19,6 +19,56 @@ class Versions(NamedTuple):
     newest: int
 
 
+GATEWAY: Final = "the gateway"
+NO_PART: Final = ""
+
+
+class StateFormat(NamedTuple):
+    """The format of some entries of the state directory. `gateway.disk.format_marks` enforces it."""
+
+    entries: tuple[str, ...]  # the name of a directory ends with a slash
+    # What does not start if the version is newer: the gateway or a service. With `NO_PART`, the owner must
+    # use only `AtomicFile`, `replace_file` or `open_database`, and handle their errors.
+    stops: str = GATEWAY
+    versions: Versions = Versions(1, 1)
+    has_field: bool = False  # each file is a JSON object that starts with its `version`
+
+
+STATE_FORMATS: Final[Mapping[str, StateFormat]] = MappingProxyType(
+    {
+        "journal": StateFormat(("journal/",)),  # its segments have the format `log`
+        "history": StateFormat(("history-tags", "history-limits"), NO_PART, has_field=True),
+        "backlogs": StateFormat(("renamed-uplinks", "publish-rules", "backlog-at-stop", "budgets")),
+        "earlier-tags": StateFormat(("earlier-tags",), has_field=True),
+        "losses": StateFormat(("losses",)),
+        "rejected": StateFormat(("refused/",)),
+        "retained": StateFormat(("retained/",), NO_PART, has_field=True),
+        "sessions": StateFormat(("mqtt-sessions/", "sparkplug/", "sparkplug-births/", "sparkplug-held/")),
+        "served": StateFormat(("served-addresses", "served-events"), has_field=True),
+        "overrides": StateFormat(("interventions",), NO_PART),
+        "pulses": StateFormat(("pulses",)),
+        "totals": StateFormat(("counters", "tallies", "memory/")),
+        "windows": StateFormat(("spans",)),
+        "audit": StateFormat(("audit/",)),
+        "configuration": StateFormat(("configuration/", "credentials/")),
+        "changes": StateFormat(("outline", "ownerless"), NO_PART, has_field=True),
+        "discovered": StateFormat(("found/", "mqtt/")),
+        "drivers": StateFormat(("opcua/", "dicom/", "dicomweb/", "fhir/")),
+        "users": StateFormat(("users.json", "tokens.json", "sessions.json", "first-code.json"), "management"),
+        "console": StateFormat(("console-files/", "jobs/", "restore-result.json"), "management"),
+        "restore": StateFormat(("restore.json", "restore-request.json")),
+        "features": StateFormat(("features/",), NO_PART),
+        "alarms": StateFormat(("alarms", "alarms-unsaved/"), "alarms"),
+        "notifications": StateFormat(("notifications.json",), "notify"),
+        "documents": StateFormat(("patients", "document-routing"), "documents"),
+        "shadows": StateFormat(("shadows", "shared/"), "sync"),
+        "cluster": StateFormat(("cluster/",)),  # without it, two gateways could execute the same command
+        "cache": StateFormat(("cache", "cache-files/", "cluster-files/"), "cache"),
+        "storage": StateFormat(("storage-files/",), "storage"),
+        "fleet": StateFormat(("fleet/", "fleet-server/", "fleet-programs/", "fleet-updates/"), "fleet"),
+    }
+)
+
 FORMATS: Final[Mapping[str, Versions]] = MappingProxyType(
     {
         # Files and records of the journal and of the cluster's log. 1 had neither blocks nor flags.
@@ -27,5 +77,8 @@ FORMATS: Final[Mapping[str, Versions]] = MappingProxyType(
         "store": Versions(1, 2),
         # Frames between members, and between a member and its clients.
         "members": Versions(1, 1),
+        # The tables and views that an uplink creates in a database.
+        "database": Versions(1, 1),
+        **{name: item.versions for name, item in STATE_FORMATS.items()},
     }
 )

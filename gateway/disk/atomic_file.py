@@ -13,6 +13,7 @@ import msgspec
 from gateway.config.permissions import describe_os_error
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.format_marks import NewerFormatError, check_file
 
 UNFINISHED: Final = ".new"  # suffix of the temporary file
 _CHECK_DIGITS: Final = 8
@@ -27,6 +28,7 @@ def replace_file(
     `mode` sets the permissions of a real file before any data is written. `by_way_of` is the temporary file,
     in the same directory; it defaults to the file's name plus `UNFINISHED`.
     """
+    check_file(path)
     new = by_way_of or path.with_name(path.name + UNFINISHED)
     with contextlib.suppress(FileNotFoundError):
         filesystem.unlink(new)
@@ -59,6 +61,7 @@ class AtomicFile:
 
     def read(self) -> bytes | None:
         """Return the contents, or None if the file does not exist. A corrupt file raises `StorageError`."""
+        check_file(self.path)
         try:
             file = self._filesystem.open_read(self.path)
         except FileNotFoundError:
@@ -88,6 +91,8 @@ class AtomicFile:
         """Replace the contents atomically and durably."""
         try:
             replace_file(self._filesystem, self.path, _check(body) + b"\n" + body)
+        except NewerFormatError:
+            raise
         except OSError as error:
             raise StorageError(
                 f"{self.path}: cannot be written: {describe_os_error(error, 'write')}"

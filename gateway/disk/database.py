@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.core.errors import StorageError, StorageFull
+from gateway.disk.format_marks import check_file
 
 BUSY_TIMEOUT_S: Final = 10.0  # busy timeout while another process writes to the same file
 _FULL: Final = frozenset({sqlite3.SQLITE_FULL})
@@ -31,6 +32,7 @@ def open_database(
     to its owner. With `survives_power_cuts`, each commit is synced. Otherwise a power cut may lose the last
     commits, which suits data that can be rebuilt. `factory` is the class of the connection.
     """
+    check_file(path)
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     # Closing any descriptor of a file releases the POSIX locks of all connections in this process. Another
     # process then deletes the write-ahead log while it is in use. So never open a file that may be in use.

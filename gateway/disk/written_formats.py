@@ -14,13 +14,13 @@ def version_to_write(name: str) -> int:
     """Return the newest version of a format, unless the launcher set a lower limit such as `log=2,members=1`.
 
     The limit lasts for the life of the process: a confirmed release uses its newest formats after its next
-    start.
+    start. A format that such a list lacks had no number in the last good release, so it was version 1.
     """
     newest = FORMATS[name].newest
     limits = dict(
         limit.partition("=")[::2] for limit in os.environ.get("EDGE_GATEWAY_FORMATS", "").split(",")
     )
-    return min(newest, int(limits.get(name, newest)))
+    return min(newest, int(limits.get(name, FORMATS[name].oldest if any(limits) else newest)))
 
 
 def is_on_probation() -> bool:

@@ -20,10 +20,12 @@ from gateway.core.bounded import Level
 from gateway.core.command import Command, CommandResult
 from gateway.core.components import Component, ComponentKind, ComponentState
 from gateway.core.errors import GatewayError, InvariantError
+from gateway.core.formats import STATE_FORMATS
 from gateway.core.frames import FrameLog, FrameSource
 from gateway.core.metrics import Family, check_family
 from gateway.core.ports import CommandListener
 from gateway.core.service import HEALTHY, HoldsDeviceConnections, Part, Service, ServiceHealth
+from gateway.disk.format_marks import check_part
 from gateway.pipeline.flow.hub import Subscriber
 from gateway.pipeline.flow.service import FlowService, Subscription
 from gateway.pipeline.plan.compiled import Compiled
@@ -37,6 +39,7 @@ T = TypeVar("T")
 STOP_S: Final = 4.0
 INSTALLED_START_S: Final = 10.0  # timeout for a third-party service to start or to apply a reload
 CLEANUP_S: Final = 1.0  # after a timeout, before a call that ignores its cancellation is closed
+_WITH_STATE: Final = frozenset(item.stops for item in STATE_FORMATS.values())
 
 
 class ServiceKind(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,6 +84,8 @@ class AttachedService(Part):
         self._is_connected = False  # whether a `FlowService` is connected to the hub
         self._failures: dict[str, str] = {}  # operation name → its last error
         try:
+            if kind.name in _WITH_STATE:
+                check_part(ports.state, kind.name)
             self.service = kind.make(ports)
         except Exception as error:
             if kind.is_vital:

@@ -39,6 +39,7 @@ from gateway.pipeline.status.history import history_status
 from gateway.pipeline.status.recorded_tags import RecordedTags
 from gateway.pipeline.views.source import JournalStatus
 from gateway.runtime.history_limits import ConfirmedLimits
+from gateway.runtime.state_formats import open_formats
 
 _log = logging.getLogger("gateway.journal")
 
@@ -83,6 +84,7 @@ class Store(Part):
             AtomicFile(self.filesystem, state / OWNERLESS), clock=clock, probation=self.probation
         )
         self._state = state
+        self._newer_state: tuple[str, ...] = ()  # a warning for each entry that a newer release has written
         self._lock: File | None = None
         self.directory: Final = Path(site.journal.directory or state) / "journal"
         self.limit_bytes: Final = site.journal.max_bytes
@@ -140,6 +142,7 @@ class Store(Part):
     def open(self, layouts: Sequence[Layout]) -> None:
         """Recover the journal and persist the new epoch. Raises `StorageError`."""
         self._lock_state()
+        self._newer_state = open_formats(self.filesystem, self._state, self.directory)
         self.ownerless.open()
         self.journal.register(layouts)
         self.history_limits.load()
@@ -309,7 +312,7 @@ class Store(Part):
             return ServiceHealth(reasons=("the disk is full, reading is paused",))
         if self.is_blocked():
             return ServiceHealth(reasons=("a buffer has reached its limit, reading is paused",))
-        return HEALTHY
+        return ServiceHealth(warnings=self._newer_state, names_itself=True) if self._newer_state else HEALTHY
 
     def components(self) -> tuple[Component, ...]:
         """Return the journal. It stalls when one lane commits nothing, even if the others do."""

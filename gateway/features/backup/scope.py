@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import hashlib
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
@@ -102,12 +103,25 @@ def plan_restore(
     untouched = {*map(_member, staying), *preserved_units(head, manifest, state)}
     omitted = {name.split("/")[1] for name in (*head.secrets, *head.personal) if name.startswith(f"{STATE}/")}
     leaving = {entry for entry in present - (omitted - saved) if _member(entry) not in untouched}
+    expiring = _expiring_history(head, manifest, state) if JOURNAL in untouched else ()
     return RestorePlan(
         untouched=tuple(sorted(untouched)),
         kept=_describe(staying & operating),
-        set_aside=(*(["the configuration"] if config.exists() else []), *_describe(leaving)),
+        set_aside=(*(["the configuration"] if config.exists() else []), *_describe(leaving), *expiring),
         epoch=epoch,
     )
+
+
+def _expiring_history(head: BackupMetadata, manifest: Manifest, state: Path) -> tuple[str, ...]:
+    """Describe the history that may expire, unless the backup was made under the current limits."""
+    path = names.journal_parent_dir(state, head.journal_directory) / JOURNAL / names.HISTORY_LIMITS
+    if not path.is_file():
+        return ()
+    with GatewayUser.from_state_dir(state).acting():
+        digest = hashlib.sha256(path.read_bytes()).hexdigest()
+    if any(item.sha256 == digest for item in manifest.files):
+        return ()
+    return ("any history that the restored `journal: history` does not keep (deleted at the next start)",)
 
 
 def _is_same_gateway(head: BackupMetadata, config: Path, state: Path) -> bool:

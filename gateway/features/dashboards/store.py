@@ -18,6 +18,7 @@ from gateway.core.errors import StorageError
 from gateway.core.identity import Identities
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.format_marks import check_file
 from gateway.features.dashboards.identities import with_identities, with_names
 from gateway.features.dashboards.model import Saved, is_same_name
 
@@ -81,6 +82,7 @@ class Folder(Generic[Item]):
         damaged: list[DamagedFile] = []
         for file in sorted(name for name in self._names() if name.endswith(SUFFIX)):
             try:
+                check_file(self.directory / file)
                 entry = self._read(file)
             except OSError as error:
                 damaged.append(DamagedFile(file, error.strerror or str(error)))
@@ -109,6 +111,7 @@ class Folder(Generic[Item]):
     def delete(self, file: str) -> None:
         """Delete a file durably."""
         try:
+            check_file(self.directory / file)
             self._filesystem.unlink(self.directory / file)
             self._filesystem.sync_directory(self.directory)
         except OSError as error:
@@ -117,6 +120,7 @@ class Folder(Generic[Item]):
     def discard(self, file: str) -> None:
         """Rename a damaged file, so that it is kept but no longer reported."""
         try:
+            check_file(self.directory / file)
             self._filesystem.rename(self.directory / file, self.directory / self._unused(file, DISCARDED))
             self._filesystem.sync_directory(self.directory)
         except OSError as error:

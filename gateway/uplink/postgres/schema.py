@@ -3,9 +3,12 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from gateway.core import quality
+from gateway.core.formats import FORMATS
+from gateway.disk.written_formats import version_to_write
 from gateway.pipeline.translate import payload
 from gateway.uplink.batching.sink import NotReadyError
 from gateway.uplink.postgres.database import Database
@@ -88,6 +91,11 @@ _EXISTING: Final = """
         has_table_privilege(c.oid, 'UPDATE'), has_schema_privilege(c.relnamespace, 'USAGE')
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE n.nspname::text = $1 AND c.relname::text = ANY ($2::text[])"""
+# The version is in the comment on `tags`, which needs no privilege to read. Without one, it is 1.
+_VERSION_PREFIX: Final = "edge-gateway schema version "
+_COMMENT: Final = """
+    SELECT obj_description(c.oid, 'pg_class') FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE n.nspname::text = $1 AND c.relname = 'tags'"""
 _SCHEMA: Final = """
     SELECT (SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname::text = $1),
         has_database_privilege(current_database(), 'CREATE')"""
@@ -105,8 +113,23 @@ async def check_writable(database: Database) -> None:
         )
 
 
+async def _check_version(database: Database, schema: str) -> None:
+    newest = FORMATS["database"].newest
+    for (comment,) in await database.fetch(_COMMENT, schema):
+        version = re.search(rf"{_VERSION_PREFIX}(\d{{1,9}})", comment or "")
+        if version and int(version[1]) > newest:
+            raise NotReadyError(
+                f"the schema {schema}: found version {version[1]}, expected at most {newest}. A newer release"
+                " has written it: update this gateway, or choose another `schema`"
+            )
+
+
 async def missing_relations(database: Database, schema: str) -> list[str]:
-    """Return the tables and views that do not exist. Raise `NotReadyError` if the user lacks a privilege."""
+    """Return the tables and views that do not exist.
+
+    Raise `NotReadyError` if the user lacks a privilege, or if the schema has a newer version.
+    """
+    await _check_version(database, schema)
     existing = await database.fetch(_EXISTING, schema, list(_DEFINITIONS))
     for name, may_write, may_update, may_use_schema in sorted(map(tuple, existing)):
         if not may_use_schema:
@@ -142,6 +165,9 @@ async def create_missing(database: Database, schema: str) -> None:
         await database.run(f"CREATE SCHEMA {identifier(schema)}")
     for name in missing:
         await database.run(_DEFINITIONS[name].format(schema=identifier(schema)))
+    if "tags" in missing:
+        comment = f"{_VERSION_PREFIX}{version_to_write('database')}"
+        await database.run(f"COMMENT ON TABLE {identifier(schema, 'tags')} IS '{comment}'")
     if "samples" in missing:
         await _organise_by_time(database, identifier(schema, "samples"))
 

@@ -10,6 +10,7 @@ import pytest
 from gateway.core import quality as q
 from gateway.core.batch import Cause, Kind
 from gateway.core.errors import LinkError
+from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.journal.boots import corrected_quality
 from gateway.uplink.batching.sink import BatchRefusedError, NotReadyError
 from tests.certificates import Authority
@@ -337,6 +338,28 @@ def test_the_backlog_of_a_removed_rule_stays_out_of_a_similar_rules_table(databa
     assert database.query("TABLE kept") == database.query("TABLE old") == [(1, 2)]
 
 
+def test_rows_in_an_earlier_unit_are_set_aside(database, make_driver):
+    database.execute("CREATE TABLE runs (speed real)", as_owner=True)
+    old, new = (
+        Layout(
+            device="press",
+            scan="",
+            points=[Point(device="press", tag="speed", type=ValueType.FLOAT, unit=unit)],
+        )
+        for unit in ("m/s", "km/h")
+    )
+    driver = make_driver({"table": "runs"}).open()
+    driver.configure(new)
+    rows = driver.encode(batch_of(old, 5.0), batch_of(new, 18.0, seq=2))
+    rows[0] = driver.sink.load(b"runs", driver.sink.dump(rows[0]))
+    [refusal] = driver.run(driver.sink.send(rows))
+    assert refusal.reason.startswith("speed was recorded in m/s, but its column holds km/h")
+    assert database.query("TABLE runs") == [(18,)]
+    driver.configure(old)
+    driver.send(rows[:1])
+    assert database.query("SELECT speed FROM runs ORDER BY 1") == [(5,), (18,)]
+
+
 def test_the_backlog_of_an_earlier_rule_does_not_block_the_uplink(database, make_driver):
     database.execute("CREATE TABLE runs (speed real)", as_owner=True)
     driver = make_driver({"table": "runs", "match": "*/speed"}).open()
@@ -431,6 +454,17 @@ def test_the_documented_privileges_are_enough_once_the_schema_exists(server, dat
         driver.open()
     database.execute(f"GRANT UPDATE ON gateway.current_samples TO {other.user}")
     driver.open().write(batch_of(PRESS, 1.0, 2))
+    assert len(readings(database, "tag")) == 2
+
+
+def test_a_newer_schema_is_refused_and_one_without_a_version_is_used(database, make_driver):
+    make_driver().open()
+    [(comment,)] = database.query("SELECT obj_description('gateway.tags'::regclass, 'pg_class')")
+    database.execute(f"COMMENT ON TABLE gateway.tags IS '{comment.replace('1', '2')}'")
+    with pytest.raises(NotReadyError, match="found version 2, expected at most 1"):
+        make_driver().open()
+    database.execute("COMMENT ON TABLE gateway.tags IS NULL")
+    make_driver().open().write(batch_of(PRESS, 1.0, 2))
     assert len(readings(database, "tag")) == 2
 
 
