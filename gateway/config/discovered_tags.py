@@ -45,7 +45,7 @@ TagKeys = dict[str, dict[str, Any]]
 
 
 class DiscoveredPath(NamedTuple):
-    """The value that a driver reports as a tag's `discovered_at`, if its `at` can pass to another variable."""
+    """The `discovered_at` that a driver reports for a tag if its `at` can pass to another variable."""
 
     text: str
     is_at_lasting: bool  # an unchanged `at` is the same variable, also under another path
