@@ -53,7 +53,7 @@ STATE_FORMATS: Final[Mapping[str, StateFormat]] = MappingProxyType(
         "configuration": StateFormat(("configuration/", "credentials/")),
         "changes": StateFormat(("outline", "ownerless"), NO_PART, has_field=True),
         "discovered": StateFormat(("found/", "mqtt/")),
-        "drivers": StateFormat(("opcua/", "dicom/", "dicomweb/", "fhir/")),
+        "drivers": StateFormat(()),  # every other directory
         "users": StateFormat(("users.json", "tokens.json", "sessions.json", "first-code.json"), "management"),
         "console": StateFormat(("console-files/", "jobs/", "restore-result.json"), "management"),
         "restore": StateFormat(("restore.json", "restore-request.json")),

@@ -6,14 +6,15 @@ directory. An entry without a mark has version 1. Everything here blocks.
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 from pathlib import Path
 from typing import Final
 
 from gateway.core.errors import StorageError
-from gateway.core.formats import STATE_FORMATS, StateFormat
-from gateway.disk.state_directory import INSTALLED_STORAGE, INSTALLED_UPDATES
+from gateway.core.formats import GATEWAY, STATE_FORMATS, StateFormat
+from gateway.disk.state_directory import INSTALLED_STORAGE, INSTALLED_UPDATES, is_gateway_data
 
 _MARK: Final = ".format"
 _HEAD_BYTES: Final = 40
@@ -58,6 +59,10 @@ def check_part(state: Path, part: str) -> None:
     for entry, item in _BY_ENTRY.items():
         if item.stops == part:
             _check(state, entry, item, state / entry)
+    for name in sorted(glob.glob(f"*/{_MARK}", root_dir=state)) if part == GATEWAY else ():  # noqa: PTH207
+        entry = name.removesuffix(_MARK)
+        if entry not in _BY_ENTRY and is_gateway_data(entry):
+            _check(state, entry, STATE_FORMATS["drivers"], state / entry)
 
 
 def newer_entries(state: Path, part: str) -> list[str]:

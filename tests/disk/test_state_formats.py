@@ -15,11 +15,12 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.format_marks import NewerFormatError, mark_of, marked_version
 from gateway.runtime.service_list import service_kinds
 from gateway.runtime.state_formats import open_formats
-from tests.runtime.test_history_follows_identity import A, B, device, play
+from tests.runtime.history_plant import A, B, device, play
 
 ROOT = Path(__file__).parents[2]
 ENTRIES = [entry for item in STATE_FORMATS.values() for entry in item.entries]
 WITHOUT_CONTENT = {names.LOCK, names.CONTROL, names.CONSOLE, names.AUDIT_RESERVE, names.RESET_REQUEST}
+OF_DRIVERS = {"opcua", "dicom", "dicomweb", "fhir"}  # directories with the format `drivers`
 TAGS = {
     "a": A | {"write": {}, "alarm": {"high": 1}},
     "total": {"expr": "prev + a * dt", "start": 0},
@@ -37,7 +38,7 @@ def test_every_entry_that_the_source_names_has_a_format():
             name = literal or getattr(importlib.import_module(module), constant, None)
             if name := name or getattr(names, constant, None):  # imported inside a function
                 used[Path(name).parts[0]] = module
-    declared = {entry.rstrip("/") for entry in ENTRIES} | WITHOUT_CONTENT
+    declared = {entry.rstrip("/") for entry in ENTRIES} | WITHOUT_CONTENT | OF_DRIVERS
     assert len(used) > 40
     assert not {name: module for name, module in used.items() if name not in declared}
 
@@ -74,6 +75,14 @@ def test_a_newer_entry_is_neither_read_nor_written(tmp_path, mark):
         with pytest.raises(NewerFormatError):
             open_database(path, "")
         assert path.read_bytes() == b"newer"
+
+
+@pytest.mark.parametrize("name", sorted(OF_DRIVERS))
+def test_a_newer_directory_of_a_driver_prevents_the_start(tmp_path, name):
+    (tmp_path / name).mkdir()
+    mark_of(tmp_path, f"{name}/").write_text("2")
+    with pytest.raises(NewerFormatError, match=f"{name}: found format version 2"):
+        open_formats(RealFileSystem(), tmp_path, tmp_path / "journal")
 
 
 def test_a_version_field_counts_too(tmp_path):
