@@ -30,7 +30,7 @@ from gateway.disk.state_directory import FIRST_EPOCH, HISTORY_LIMITS, LOCK, OWNE
 from gateway.disk.writer import State
 from gateway.pipeline.flow.receipts import joint_receipt
 from gateway.pipeline.flow.spool import Spool
-from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.journal import Journal, Recovery
 from gateway.pipeline.journal.lane import StreamBatch
 from gateway.pipeline.journal.levels import levels as journal_levels
 from gateway.pipeline.journal.settings import JournalSettings
@@ -146,11 +146,24 @@ class Store(Part):
         self.ownerless.open()
         self.journal.register(layouts)
         self.history_limits.load()
-        recovery = self.journal.open()
+        recovery = self._open_journal()
         self.history_limits.save()
         self._record_first_epoch()
         for message in recovery.messages:
             _log.warning("recovered", extra={"found": message})
+
+    def _open_journal(self) -> Recovery:
+        """Open the journal. On probation, each lane's limit is raised by the backlogs that it already has."""
+        limits = self._settings.lane_bytes
+        if not self.probation.is_active:
+            return self.journal.open()
+        configured = dict(limits)
+        limits.clear()
+        recovery = self.journal.open()
+        for lane in self.journal.stats().lanes:
+            limits[lane.lane] = configured[lane.lane] + sum(cursor.lag_bytes for cursor in lane.cursors)
+        self.probation.on_end(lambda: limits.update(configured))
+        return recovery
 
     def _record_first_epoch(self) -> None:
         if not self.journal.is_new:

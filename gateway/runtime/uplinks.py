@@ -303,7 +303,7 @@ class Uplinks(FlowService[Compiled]):
             streams=[(delivery.stream, delivery.kept.rule) for delivery in deliveries.for_consumer(name)],
             site=self._site,
             layouts=layouts,
-            rename=deliveries.renaming(name),
+            rename=partial(deliveries.earlier_tags.rename, followed=None),
             successors={
                 stream: rules[0]
                 for stream, rules in deliveries.draining_rules().items()

@@ -11,6 +11,7 @@ import pytest
 
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
+from gateway.core.probation import Probation
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.uplink import UplinkReport
@@ -45,6 +46,7 @@ class Site:
         self.fakes = {"one": FakeUplink(), "two": FakeUplink()}
         host = {
             Deliveries: SimpleNamespace(lanes_of=lambda _name: [[]], for_consumer=lambda _name: []),
+            Probation: Probation(),
             Hub: SimpleNamespace(take_throttled_count=lambda _streams: 0),
         }
         none: Any = None

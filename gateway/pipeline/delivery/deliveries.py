@@ -12,7 +12,6 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.config.site import PublishRule, Site
-from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.point import Layout, Priority
 from gateway.core.probation import Probation
@@ -225,15 +224,16 @@ class Deliveries(Part):
         if left.outbox.has_backlog:
             self._draining[name, lane] = left
 
-    def renaming(self, uplink: str) -> Callable[[Batch], Batch]:
-        """Return the function that gives a record the names under which an uplink sends it."""
-        # Births define only the current names.
-        return partial(self.earlier_tags.rename, follows_uid=self._site.uplinks[uplink].kind == "sparkplug")
-
     def _set_renaming(self) -> None:
         for item in (*self._configured.values(), *self._draining.values()):
-            is_needed = self.earlier_tags and item.kept.rule is not None
-            item.outbox.rename = self.renaming(item.kept.taker) if is_needed else None
+            rule = (self._successor(item.kept.name) or item.kept).rule if self.earlier_tags else None
+            if rule is None:
+                item.outbox.rename = None
+                continue
+            # Both Sparkplug's births and the rule's `rename` know only the current names.
+            names = frozenset(name for key in ("device", "tag") for name in rule.model.rename.get(key, ()))
+            has_births = self._site.uplinks[item.kept.taker].kind == "sparkplug"
+            item.outbox.rename = partial(self.earlier_tags.rename, followed=None if has_births else names)
 
     def each_second(self) -> None:
         """Once a minute, forget the earlier configurations whose records are all delivered."""

@@ -54,10 +54,10 @@ class EarlierTags:
         self._site: Site | None = None
         self._stored: _Contents | None = None  # until the first configuration is applied
         self._successions: Final[dict[Position, Succession]] = {}
-        self._layouts: Final[dict[tuple[Position, Layout, bool], Layout]] = {}
+        self._layouts: Final[dict[tuple[Position, Layout, frozenset[str] | None], Layout]] = {}
         self._has_failed = False
         try:
-            self._stored = self._read()
+            self._stored = file.read_json(_Contents, default=None)
         except StorageError as error:
             _log.error("cannot read which tags were renamed", extra={"reason": str(error)})
         self._periods = [] if self._stored is None else self._stored.periods
@@ -95,17 +95,17 @@ class EarlierTags:
             self._save()
         return is_due
 
-    def rename(self, batch: Batch, *, follows_uid: bool) -> Batch:
+    def rename(self, batch: Batch, *, followed: frozenset[str] | None) -> Batch:
         """Return a record with the names under which to deliver it. See `renamed_layout`."""
         position = batch.epoch, batch.seq
         if not self._periods or position > self._periods[-1].until or batch.layout.is_inner:
             return batch
         index = next(index for index, period in enumerate(self._periods) if position <= period.until)
         batch = as_recorded(batch)
-        key = self._periods[index].until, batch.layout, follows_uid
+        key = self._periods[index].until, batch.layout, followed
         if (layout := self._layouts.get(key)) is None:
             succession = self._succession(self._periods[index:])
-            layout = self._layouts[key] = renamed_layout(batch.layout, succession, follows_uid=follows_uid)
+            layout = self._layouts[key] = renamed_layout(batch.layout, succession, followed)
         return batch if layout is batch.layout else msgspec.structs.replace(batch, layout=layout)
 
     def _succession(self, periods: Sequence[_Period]) -> Succession:
@@ -134,10 +134,6 @@ class EarlierTags:
         added = [name for name in new.devices if name not in old.devices]
         if changed or added:
             self._periods.append(_Period(until, Outline(links=old.links, devices=changed), added))
-
-    def _read(self) -> _Contents | None:
-        contents: _Contents | None = self._file.read_json(_Contents, default=None)
-        return contents
 
     def _save(self) -> None:
         assert self._site is not None

@@ -39,18 +39,20 @@ def as_recorded(batch: Batch) -> Batch:
     return msgspec.structs.replace(batch, layout=layout.recorded) if type(layout) is RenamedLayout else batch
 
 
-def renamed_layout(layout: Layout, succession: Succession, *, follows_uid: bool) -> Layout:
+def renamed_layout(layout: Layout, succession: Succession, followed: frozenset[str] | None) -> Layout:
     """Return a layout of `succession.old` without the names that others have in `succession.new`.
 
-    Such a device or tag gets its current name, or else `REMOVED_SUFFIX`. With `follows_uid`, so does any that
-    was renamed and kept its identity.
+    Such a device or tag gets its current name, or else `REMOVED_SUFFIX`. So does one that was renamed to a
+    name in `followed`, or with None, any that has kept its identity.
     """
     old, new, device = succession.old, succession.new, layout.device
     if device not in old.devices:
         return layout
 
     def is_followed(name: str, now: str | None) -> bool:
-        return follows_uid and has_same_identity(succession, name, now)
+        if followed is None:
+            return has_same_identity(succession, name, now)
+        return now is not None and now.rpartition("/")[2] in followed
 
     successor = succession.devices.get(device)
     if device in new.devices or is_followed(device, successor):

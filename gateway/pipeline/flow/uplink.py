@@ -127,7 +127,7 @@ class UplinkFeed(msgspec.Struct, frozen=True, kw_only=True):
     layouts: Sequence[Layout]
     # by stream: the rule that now encodes the backlog of a rule whose topic or table was changed
     successors: Mapping[str, PublishRule] = {}
-    # returns a record with the names under which to send it; the outboxes have applied it to their entries
+    # gives the current names to a record that the uplink has stored itself
     rename: Callable[[Batch], Batch] = lambda batch: batch
 
 

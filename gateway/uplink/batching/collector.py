@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Final, Generic, TypeVar
 
 import msgspec
 
 from gateway.config.site import PublishRule
-from gateway.core.batch import Batch, Cause
+from gateway.core.batch import Cause
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.outbox import Entry, Outbox
 from gateway.pipeline.flow.uplink import Routes, UplinkFeed
 from gateway.uplink.batching.pending import PendingRows
 from gateway.uplink.batching.sink import Record, Row, Sink
@@ -39,14 +39,12 @@ class Collector(Generic[T]):
         self._sink: Final = sink
         self._undeliverable: Final = undeliverable
         self._encoding = _Encoding({}, lambda _stream, _layout: ())
-        self._rename: Callable[[Batch], Batch] = lambda batch: batch
         self._batch_encoding = self._encoding  # of the current batch; differs from a reload until `refresh`
 
     def connect(self, feed: UplinkFeed) -> None:
         """Use the outboxes and rules of a new configuration."""
         rules = {stream.name: feed.successors.get(stream.name, rule) for stream, rule in feed.streams}
         self._encoding = _Encoding(rules, feed.routes)
-        self._rename = feed.rename
         self._sink.configure(feed)
         self.queue.connect(feed.lanes)
 
@@ -93,9 +91,12 @@ class Collector(Generic[T]):
             self._add(entry, pending)
         return True
 
-    def _apply_names(self, entry: Entry) -> bool:
+    @staticmethod
+    def _apply_names(entry: Entry) -> bool:
         """Give a record the names under which it is sent now, and return whether they have changed."""
-        before, entry.batch = entry.batch.layout, self._rename(entry.batch)
+        if not isinstance(entry.outbox, Outbox) or entry.outbox.rename is None:
+            return False
+        before, entry.batch = entry.batch.layout, entry.outbox.rename(entry.batch)
         now = entry.batch.layout
         return now is not before and (now.device, now.index) != (before.device, before.index)
 

@@ -149,12 +149,13 @@ class Site(Machine):
             self._open.pop().close()
         await self.advance()
 
-    async def probation(self, action):
-        async def act():
-            getattr(self.gateway._core.probation, action)()
+    async def transact(self, action, *arguments, **options):
+        transaction = self.gateway._ports.host(Configuration).transaction
+        await self.call(lambda: getattr(transaction(), action)(*arguments, **options))
+        await asyncio.sleep(5)
 
-        await self.call(act)
-        await asyncio.sleep(3)
+    async def begin_trial(self, source):
+        await self.transact("begin", {"gateway.yaml": source.encode()}, by="erik", why="")
 
     async def review(self, source):
         try_out = self.gateway._ports.host(Configuration).try_out
@@ -311,6 +312,15 @@ def test_values_follow_a_swap_of_names(play, how, devices, topic, is_rolled_back
     play(story)
 
 
+def test_a_renamed_tag_keeps_the_name_that_its_receiver_expects(play):
+    async def story(site):
+        await site.begin(text(rename={"tag": {"a": "n1"}}))
+        await site.change(text({"d": device(tags={"c": tag(0, uid="a")})}, rename={"tag": {"c": "n1"}}))
+        assert (await site.connect()).values("t/d/n1") == site.series(1000)
+
+    play(story)
+
+
 def test_values_of_a_removed_tag_do_not_appear_as_those_of_its_namesake(play):
     async def story(site):
         await site.begin(text())
@@ -357,13 +367,10 @@ def test_a_smaller_buffer_applies_once_it_is_confirmed(play, is_confirmed):
         await asyncio.sleep(100)
         smaller = text(buffer={"keep": "10s"})
         assert "oldest will be dropped" in await site.review(smaller)
-        await site.probation("begin")
-        await site.change(smaller)
-        await asyncio.sleep(100)
+        await site.begin_trial(smaller)
+        await asyncio.sleep(30)
         assert not await site.total("dropped")
-        if not is_confirmed:
-            await site.change(text())
-        await site.probation("end")
+        await site.transact("confirm" if is_confirmed else "roll_back", "erik")
         assert bool(await site.total("dropped")) == is_confirmed
 
     play(story)
@@ -399,10 +406,9 @@ def test_nothing_is_cleared_on_probation(play):
     async def story(site):
         await site.begin(announced("oven"))
         broker = await site.connect()
-        await site.probation("begin")
-        await site.change(announced("kiln"))
-        await site.change(announced("oven"))
-        await site.probation("end")
+        await site.begin_trial(announced("kiln"))
+        assert retained_for(broker, "kiln")
+        await site.transact("roll_back", "erik")
         assert all(payload for topic, payload in broker.messages if "oven" in topic)
         assert not retained_for(broker, "kiln")
 
