@@ -78,7 +78,7 @@ class NameChanges:
         name, slash, rest = text.partition("/")
         return f"{self.name(collection, name, is_new)}{slash}{rest}"
 
-    def expression(self, owner: Path, text: str, is_new: bool) -> str:  # noqa: FBT001 - a `Rewrite`
+    def expression(self, owner: Path, pattern: Rewrite, text: str, is_new: bool) -> str:  # noqa: FBT001 - a `Rewrite`
         """Return an expression of a tag of the device or template `owner` with the new names."""
 
         def replace(match: re.Match[str]) -> str:
@@ -86,7 +86,7 @@ class NameChanges:
             if word[0] in "'\"" or _NOT_A_TAG.fullmatch(word) or text[match.end() :].lstrip().startswith("("):
                 return word
             if "/" in word:
-                return self.pattern(word, is_new)
+                return pattern(word, is_new)
             if _NOT_A_TAG.fullmatch(name := self.name((*owner, "tags"), word, is_new)):
                 reason = f"{name} has another meaning in an expression that uses {word}: choose another name"
                 raise EditError(reason, path=(*owner, "tags", word))
@@ -272,8 +272,9 @@ class _References:
         except SelectionError as error:
             pattern, effect = error.args
             where = ".".join(str(part) for part in path if part != "*")
+            hint = " (see `gateway addresses pin`)" if where == "expose.points" else ""
             raise EditError(
-                f"the pattern {pattern} in {where} {effect}: choose another name, or change it first",
+                f"the pattern {pattern} in {where} {effect}: choose another name, or change it first{hint}",
                 path=next(renamed for renamed, name in self._changes.names.items() if name),
                 file=self._document.name,
                 line=self._document.line_of(entry.start),
@@ -301,7 +302,9 @@ class _References:
         return new_text
 
     def _key_rewrite(self, path: Path) -> Rewrite | None:
-        if path == ("expose", "*", "points") or self._declared.get(path) == [("device/tag",)]:
+        if path == ("expose", "*", "points"):
+            return self._single_pattern
+        if self._declared.get(path) == [("device/tag",)]:
             return self._changes.pattern
         if path[:3] == ("expose", "*", "methods"):
             if not path[3:]:  # `device/method`
@@ -328,15 +331,16 @@ class _References:
         if key == "tag" and section in WITH_TAGS and not is_tags(path[:3]):  # such as a watchdog's counter
             return self._name_in((section, path[1], "tags"))
         if section in WITH_TAGS and (key in {"expr", "while"} or path[2:] == ("firmware", "when")):
-            return lambda text, is_new: changes.expression(path[:2], text, is_new)
-        is_pattern = (key == "match" and section not in WITH_TAGS) or (
-            section == "bridge" and key in {"from", "to", "quality"}
-        )
-        return (
-            (lambda text, is_new: changes.pattern(text, is_new) if "/" in text else text)
-            if is_pattern
-            else None
-        )
+            return partial(changes.expression, path[:2], self._single_pattern)
+        if section == "bridge" and key in {"from", "to", "quality"}:
+            return lambda text, is_new: self._single_pattern(text, is_new) if "/" in text else text
+        if key == "match" and section not in WITH_TAGS:
+            return lambda text, is_new: changes.pattern(text, is_new) if "/" in text else text
+        return None
+
+    def _single_pattern(self, text: str, is_new: bool) -> str:  # noqa: FBT001 - a `Rewrite`
+        """Rewrite a pattern that is not in a list, so that no name can be added to it."""
+        return self._changes.pattern(text if is_new else self._selections.followed(text), is_new)
 
     def _name_in(self, *collections: Path) -> Rewrite:
         def new_names(text: str, is_new: bool) -> Iterator[str]:  # noqa: FBT001 - a `Rewrite`

@@ -111,6 +111,24 @@ class Selections:
                 elif inherited_tag(self._workspace, device, path[3]):
                     yield path, new.partition("/")[2]
 
+    def followed(self, pattern: str) -> str:
+        """Return a pattern such as `pump-*/speed` with its tag's new name, if that selects the same tags."""
+        devices, _, tag = pattern.partition("/")
+        if "*" not in devices or "*" in tag:
+            return pattern
+        names = {new.partition("/")[2] for old, new in self.renames if _matches(pattern, old)}
+        if len(names) != 1 or tag in names:
+            return pattern
+        result = f"{devices}/{names.pop()}"
+        tags = (
+            pair for device in self._device_names if _matches(devices, device) for pair in self._tags(device)
+        )
+        return (
+            result
+            if all(_matches(pattern, old) == _matches(result, new) for old, new in tags if new)
+            else pattern
+        )
+
     def keep_table(self, patterns: Sequence[str], table: Mapping[str, str]) -> dict[str, str]:
         """Return a rule's `rename: tag` with the new names. `patterns` is its `match` before the renames.
 

@@ -129,6 +129,14 @@ def test_a_rename_is_refused_where_no_name_can_be_added(text, rename, reason):
     assert caught.value.line
 
 
+def test_a_single_pattern_follows_if_all_its_tags_get_the_same_name():
+    text = SITE.replace('x: {at: "hr:1"', 'x: {expr: "max(pump-*/speed)"')
+    text += 'expose: [{points: {"pump-*/speed": {}}}]\nbridge: [{from: "*/speed", to: {point: s/1}}]\n'
+    assert edit(text, op("rename", "templates.pump.tags.speed", "rpm")).count("*/rpm") == 3
+    with pytest.raises(EditError, match=r"\*/speed in bridge.from"):  # `*/temp` would select more
+        edit(text, op("rename", "templates.pump.tags.speed", "temp"))
+
+
 def test_multiplication_is_not_a_pattern():
     text = SITE.replace('x: {at: "hr:1"', 'x: {expr: "temp * 2"')
     assert 'expr: "t * 2"' in edit(text, TEMP)
