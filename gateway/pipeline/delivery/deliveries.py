@@ -190,7 +190,7 @@ class Deliveries(Part):
         name, taker = removed.kept.name, removed.kept.taker
         consumer = self.consumers.assignment.consumer(name)
         is_assigned = removed.kept.events is None or removed.kept.events.stream.startswith(f"{taker} ")
-        uplink = (consumer and consumer.name) if is_assigned else taker
+        uplink = ("" if consumer is None else consumer.name) if is_assigned else taker
         if uplink == taker and uplink in self._site.uplinks:
             self._draining[name, removed.lane] = removed
         if self._successor(name) is None:

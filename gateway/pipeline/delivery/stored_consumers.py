@@ -144,7 +144,10 @@ def _derive(
         is_removed = bool(selection and configured) and stream not in configured
         if sender is None and name in holders:
             key = name
-        elif (key := keys.get(sender := sender or _Sender(name, Receiver()), "")) == "":
+        elif sender is not None and sender in keys:
+            key = keys[sender]
+        else:
+            sender = sender or _Sender(name, Receiver())
             key = keys[sender] = free_key(sender.uplink, holders)
             same = current.get(sender.uplink, Consumer(name=name))
             kind = rules.kind(stream) or same.kind

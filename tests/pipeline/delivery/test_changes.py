@@ -371,6 +371,7 @@ def test_a_smaller_buffer_applies_once_it_is_confirmed(play, is_confirmed):
         await asyncio.sleep(30)
         assert not await site.total("dropped")
         await site.transact("confirm" if is_confirmed else "roll_back", "erik")
+        await asyncio.sleep(60)
         assert bool(await site.total("dropped")) == is_confirmed
 
     play(story)
