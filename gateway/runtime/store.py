@@ -161,7 +161,8 @@ class Store(Part):
         limits.clear()
         recovery = self.journal.open()
         for lane in self.journal.stats().lanes:
-            limits[lane.lane] = configured[lane.lane] + sum(cursor.lag_bytes for cursor in lane.cursors)
+            priority = Priority[lane.name.upper()]
+            limits[priority] = configured[priority] + sum(cursor.lag_bytes for cursor in lane.cursors)
         self.probation.on_end(lambda: limits.update(configured))
         return recovery
 

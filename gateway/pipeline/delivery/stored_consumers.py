@@ -72,6 +72,8 @@ class StoredConsumers:
         if stream in self._labels:
             return self._labels[stream]
         key, rest = self.assignment.split(stream)
+        if owner := self.assignment.owners.get(stream):
+            return f"{self.assignment.name(owner)} {rest} (recorded for {key})"
         label = f"{self.assignment.name(key)} {rest}" if rest else stream
         return f"{label} (removed)" if label in self._labels.values() else label
 
