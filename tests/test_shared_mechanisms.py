@@ -33,6 +33,8 @@ MECHANISMS = {
     r"\.dated_ns\b": (
         "gateway/core/batch.py",  # `Batch.time_ns`
         "gateway/pipeline/journal/boots.py",  # sets it
+        "gateway/pipeline/delivery/served/relay.py",  # copies it
+        "gateway/pipeline/delivery/served/set_aside.py",  # stores it
     ),
     # portable builds of Python lack these three
     r"os\.posix_spawn": ("gateway/aio/children.py",),

@@ -144,6 +144,9 @@ conversion:
   pulse trains and PULSE_OFF from a master: {status: todo, why: "rejected with NOT_SUPPORTED"}
   a signed counter with `clear` that passes 2^31: {status: todo, why: "treated as a reset, and not ONLINE while the count is negative"}
 
+changes:
+  served addresses and waiting events keep their meaning: {status: done, proof: [tests/pipeline/delivery/served/test_served_addresses.py, tests/pipeline/delivery/served/test_waiting_events.py]}
+
 diagnosis:
   "`gateway explain` for values and commands": {status: done, proof: [tests/drivers/dnp3/test_dnp3_explain.py]}
   human-readable frames, fragments and objects: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_objects.py, tests/drivers/dnp3/wire/test_dnp3_channel.py]}

@@ -81,6 +81,9 @@ controlling station:
   sending files to a third-party station: {status: todo, why: "c104 does not accept files"}
   query log with `gateway probe iec104`: {status: done, how: "sent to the gateway's own server; an ordinary file transfer follows", proof: *files}
 
+changes:
+  served addresses and waiting events keep their meaning: {status: done, proof: [tests/pipeline/delivery/served/test_served_addresses.py, tests/pipeline/delivery/served/test_waiting_events.py]}
+
 diagnosis:
   human-readable frames: {status: done, proof: *asdu}
   frames of a running session: {status: done, proof: *session}

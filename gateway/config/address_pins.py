@@ -19,7 +19,7 @@ def choose_pins(site: Site, comparison: Comparison, *, is_requested: bool) -> Pi
     """Return the patterns to replace, and the addresses of their points. A new point gets a free one.
 
     If the user requests it, that is every pattern. Otherwise it is those whose points would move as a side
-    effect, which excludes a pattern whose `at` or `stride` was edited.
+    effect, which excludes a pattern whose own addresses were edited.
     """
     pins: Pins = {}
     unaccepted = comparison.unaccepted()
@@ -93,5 +93,5 @@ def _offset(row: Row) -> int:
 
 def _pattern(row: Row) -> tuple[object, ...] | None:
     """Return what the rows of one pattern have in common."""
-    span = row.spans[0]
-    return None if row.step is None else (span.space, span.start - _offset(row), row.stride)
+    origins = [(span.space, span.start - _offset(row)) for span in row.spans]
+    return None if row.step is None else (*origins, row.stride)

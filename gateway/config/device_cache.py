@@ -10,6 +10,7 @@ from typing import Final
 
 from gateway.config.device_texts import TAGS, DeviceText, DeviceTexts, LazyMapping
 from gateway.config.site import DeviceSpec
+from gateway.config.tag_tables import TagTable
 from gateway.config.tree import Key, Mapping
 from gateway.config.version import entry
 
@@ -38,7 +39,7 @@ class DeviceCache:
 
     def record_template(self, name: str, node: Mapping) -> None:
         """Record the digest of a template. Call this before the template is expanded."""
-        self._templates[name] = hashlib.sha256(entry(name, node)).digest()
+        self._templates[name] = _digest(entry(name, node), node)
 
     def find(self, name: str, node: Mapping, template: str | None) -> DeviceSpec | None:
         """Return the previous spec if the device and its template are unchanged.
@@ -49,7 +50,7 @@ class DeviceCache:
         tags = node.items.get(TAGS)
         if text is None or not isinstance(tags, LazyMapping):
             serialised = entry(name, node)
-            digest = hashlib.sha256(serialised).digest()
+            digest = _digest(serialised, node)
             self._last_lookup = digest, serialised, tags
             if text is None or text.written != digest:
                 return None
@@ -76,3 +77,10 @@ class DeviceCache:
     def texts(self) -> DeviceTexts:
         """Return the recorded definitions, for comparison on the next reload."""
         return DeviceTexts(devices=self._devices, templates=self._templates, scans=self._scans)
+
+
+def _digest(serialised: bytes, node: Mapping) -> bytes:
+    """Return the digest of an entry and of the order of its tags, which decides served addresses."""
+    tags = node.items.get(TAGS)
+    names = tags.names if isinstance(tags, TagTable) else tags.items if isinstance(tags, Mapping) else ()
+    return hashlib.sha256(serialised + repr(list(names)).encode()).digest()

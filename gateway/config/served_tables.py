@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections import Counter
 from collections.abc import Iterator
 
@@ -26,6 +27,13 @@ def served_table(site: Site) -> ServedTable:
         servers=servers,
         accepted={name: tuple(links[name].accept_moves.split()) for name in servers},
     )
+
+
+def served_version(site: Site) -> str:
+    """Return `site.version` with a digest of the order of the served tags, which decides their addresses."""
+    rules = filter(is_numbered, site.expose)
+    order = "\n".join([f"{point.device}/{point.declared.tag}" for rule in rules for point in rule.points])
+    return f"{site.version} {hashlib.sha256(order.encode()).hexdigest()[:16]}"
 
 
 def is_numbered(rule: ExposeRule) -> bool:

@@ -326,9 +326,13 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
 
     def beside(self, before: Site) -> Site:
         """Return an equal site that reuses the unchanged device objects of `before`, to save memory."""
+        devices = reuse_equal(self.devices, before.devices)
+        for name, device in self.devices.items():  # equality ignores the order of tags
+            if devices[name] is not device and list(devices[name].tags) != list(device.tags):
+                devices[name] = device
         return msgspec.structs.replace(
             self,
-            devices=reuse_equal(self.devices, before.devices),
+            devices=devices,
             sources=self.sources.beside(before.sources),
         )
 

@@ -15,6 +15,7 @@ from gateway.aio.threads import Worker
 from gateway.change.plan_text import log_plan, rejection_reasons
 from gateway.change.restart_state import RestartState
 from gateway.config.load import ConfigErrors
+from gateway.config.served_tables import served_version
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.compiled import Compiled, have_same_uplinks, is_unchanged_on_disk
@@ -129,12 +130,13 @@ class Reloader:
             return
         site = compiled.site
         has_new_files = compiled.files != self._active.compiled.files
-        is_same = site.version == self._active.site.version and not has_new_files
+        old_version, new_version = served_version(self._active.site), served_version(site)
+        is_same = old_version == new_version and not has_new_files
         if is_same and have_same_uplinks(compiled.uplinks, self._active.compiled.uplinks):
             self._active.compiled.sources = compiled.sources
             await self._handle_unchanged()
             return
-        is_rollback = await self._probation.before_reload(self._active.site.version, site.version)
+        is_rollback = await self._probation.before_reload(old_version, new_version)
         description = await self._planner.describe(compiled)
         plan = await self._planner.plan(description)
         if not is_rollback and (reasons := rejection_reasons(plan)):

@@ -359,7 +359,7 @@ bridge: [{{from: d/a, to: {{point: "s/{address}", {keys}}}}}]
         await asyncio.sleep(5)
         writer.close()
         assert (await site.account())["kind"] == "server"
-        assert (await site.account())["set_aside"] >= 5
+        assert sum(account["set_aside"] for account in (await site.get("/v1/status"))["receivers"]) >= 5
         assert not await site.losses()
 
     play(story)

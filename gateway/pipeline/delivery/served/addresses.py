@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.config.served_tables import served_table
+from gateway.config.served_tables import served_table, served_version
 from gateway.config.site import Site
 from gateway.core.address_moves import Comparison, Move, remedy
 from gateway.core.errors import StorageError
@@ -33,6 +33,7 @@ _NAMED: Final = 5  # addresses that a warning lists
 
 
 class _Prepared(NamedTuple):
+    version: str
     site: Site  # with placeholders at the held addresses
     references: tuple[Reference, ...]
     table: bytes
@@ -65,10 +66,10 @@ class ServedAddresses:
 
     def prepare(self, compiled: Compiled, *, is_rollback: bool = False) -> None:
         """Replace the servers of `compiled` that have moves which are not accepted. Safe in a thread."""
-        stored, site = self.stored, compiled.site
-        if site.version == stored.site_version and len(stored.references) == 1:
+        stored, site, version = self.stored, compiled.site, served_version(compiled.site)
+        if version == stored.site_version and len(stored.references) == 1:
             data = stored.tables.get(stored.references[0].table, b"")
-            self._prepared = _Prepared(site, stored.references, data, {})
+            self._prepared = _Prepared(version, site, stored.references, data, {})
             return
         table = served_table(site)
         digest, data = pack(table)
@@ -80,7 +81,9 @@ class ServedAddresses:
         held = {name: tuple([move.row for move in items]) for name, items in moves.items()}
         reference = Reference(digest, held)
         earlier = [item for item in references if held and item != reference]
-        self._prepared = _Prepared(hold_addresses(compiled, held), (*earlier, reference), data, moves)
+        self._prepared = _Prepared(
+            version, hold_addresses(compiled, held), (*earlier, reference), data, moves
+        )
 
     @property
     def site(self) -> Site:
@@ -120,7 +123,7 @@ class ServedAddresses:
         tables = stored.tables | {reference.table: prepared.table}
         self._store(
             StoredTables(
-                site_version=prepared.site.version,
+                site_version=prepared.version,
                 tables={digest: data for digest, data in tables.items() if digest in needed},
                 references=prepared.references,
                 confirmed=confirmed,

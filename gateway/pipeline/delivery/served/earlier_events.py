@@ -144,6 +144,8 @@ class EarlierEvents:
             name, routes = self._deliveries.consumers.label(chunk.origin.stream), self.routes(chunk.origin)
             records[name] = records.get(name, 0) + chunk.count - len(chunk.finished)
             texts = [routes.reasons[key] for key in chunk.sources if key in routes.reasons]
+            if not routes.sources:
+                texts = ["the table of their addresses is lost"]
             reasons.setdefault(name, {}).update(dict.fromkeys(texts))
         for name, count in records.items():
             texts = list(reasons[name]) or ["they are sent when the client connects"]

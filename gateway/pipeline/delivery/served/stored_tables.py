@@ -39,7 +39,7 @@ class StoredTables(msgspec.Struct, frozen=True, kw_only=True):
     """The content of the file. Tables stay compressed in memory too, because they are rarely needed."""
 
     version: int = VERSION
-    site_version: str = ""  # that of the configuration of the last reference
+    site_version: str = ""  # `served_version` of the last reference
     tables: dict[str, bytes] = {}  # by digest; the empty table has the empty digest
     references: tuple[Reference, ...] = ()  # the last one without held rows, and all later ones
     confirmed: tuple[Reference, ...] = ()  # on probation: the references to which a rollback returns

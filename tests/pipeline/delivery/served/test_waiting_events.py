@@ -1,0 +1,126 @@
+"""Events arrive at the address, and with the meaning, that they had when accepted, or are set aside."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.pipeline.delivery.served import set_aside
+from tests.pipeline.delivery.served.rig import play, point, text
+
+DRIVERS = pytest.mark.parametrize("driver", ["iec104", "dnp3"])
+HOW = pytest.mark.parametrize("how", ["reload", "restart"])
+
+
+def explicit(driver, names, **keys):
+    return {f"{name}/sp": point(driver, at, **keys) for at, name in enumerate(names, 1)}
+
+
+@DRIVERS
+@HOW
+def test_events_keep_their_address_through_renames_and_swaps(tmp_path, driver, how):
+    async def story(site):
+        await site.begin(text(driver))
+        for names in ("213", "a31", "b13", "c21", "d12", "321"):
+            pumps = {f"p{name}": unit for unit, name in enumerate(names, 1)}
+            await site.change(text(driver, pumps, server=f"s{names}"), how)
+        await site.visit(driver)
+        assert [site.received(at) for at in (1, 2, 3)] == [site.series(1000 * at) for at in (1, 2, 3)]
+
+    play(tmp_path, story)
+
+
+@HOW
+@pytest.mark.parametrize("classes", [(1, 3), (3, 1)])
+def test_events_survive_a_change_of_class(tmp_path, how, classes):
+    before, after = (text("dnp3", points=explicit("dnp3", ["p1"], event_class=number)) for number in classes)
+
+    async def story(site):
+        await site.begin(before)
+        await site.change(after, how)
+        await site.visit("dnp3")
+        assert sorted(site.received(1)) == site.series(1000)
+        assert site.events[1][-1] == 1000 + site.step
+
+    play(tmp_path, story)
+
+
+@DRIVERS
+@HOW
+@pytest.mark.parametrize("reason", ["another field point", "in W instead of kW", "another type, scale"])
+def test_events_are_set_aside_until_their_address_has_its_meaning_again(tmp_path, driver, how, reason):
+    before = text(driver, points=explicit(driver, ["p1"]))
+    after = text(
+        driver,
+        points=explicit(driver, ["p2" if "field" in reason else "p1"], scale=0.1 if "scale" in reason else 1),
+        tag={"unit": "W", "scale": 1000} if "kW" in reason else {},
+    )
+
+    async def story(site):
+        await site.begin(before)
+        assert reason in await site.review(after)
+        await site.change(after, how)
+        await site.visit(driver)
+        assert {1000, 10_000, 1_000_000}.isdisjoint(site.events[1])  # the first value, in any scale
+        await site.change(after, "restart")
+        assert await site.total("set_aside") == 2
+        assert reason in str((await site.health())["notices"])
+        await site.visit(driver)
+        site.events.clear()
+        await site.change(before, how)
+        await site.visit(driver)
+        assert site.received(1)[:2] == [1000, 1001]
+        assert site.events[1][-1] == 1004
+        assert await site.total("set_aside") == 0
+        assert not list((site.state / "served-events").iterdir())
+
+    play(tmp_path, story)
+
+
+@DRIVERS
+def test_each_address_of_a_tag_has_its_own_outcome(tmp_path, driver):
+    def twice(first, second):
+        return text(driver, points={"p1/sp": point(driver, first), "p1/s*": point(driver, second)})
+
+    async def story(site):
+        await site.begin(twice(1, 2))
+        await site.change(twice(3, 1), "restart")
+        await site.visit(driver)
+        assert [site.received(at) for at in (1, 2, 3)] == [site.series(1000), [], [1001, 1002]]
+        assert await site.total("set_aside") == 2
+        await site.change(twice(1, 2))
+        await site.visit(driver)
+        assert (site.events[1].count(1000), site.events[2].count(1000)) == (1, 1)
+
+    play(tmp_path, story)
+
+
+@DRIVERS
+def test_a_long_backlog_is_set_aside_and_restored_in_order(tmp_path, monkeypatch, driver):
+    monkeypatch.setattr(set_aside, "_FILE_VALUES", 3)
+
+    async def story(site):
+        await site.begin(text(driver))
+        for _ in range(20):
+            await site.advance()
+        await site.change(text(driver, {"p1": 1, "p2": 2}))
+        await site.visit(driver)
+        assert (site.received(2), site.received(3)) == (site.series(2000), [])
+        await site.change(text(driver), "restart")
+        await site.visit(driver)
+        assert site.received(3) == site.series(3000)
+
+    play(tmp_path, story)
+
+
+def test_events_that_stay_aside_expire_as_a_reported_loss(tmp_path):
+    async def story(site):
+        await site.begin(text("dnp3"))
+        await site.change(text("dnp3", {"p1": 1, "p2": 2}))
+        await site.visit("dnp3")
+        site.clock.boot_ns -= 31 * 86_400 * 10**9
+        await site.advance()
+        assert "lost 2 records" in str(await site.health())
+        await site.change(text("dnp3"), "restart")
+        assert await site.total("set_aside") == 0
+
+    play(tmp_path, story)
