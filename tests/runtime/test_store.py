@@ -4,6 +4,7 @@ memory is low.
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,9 @@ from gateway.config.site import Site
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
 from gateway.core.point import Layout, Priority
+from gateway.core.probation import Probation
 from gateway.disk.filesystem import RealFileSystem
+from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
@@ -68,6 +71,38 @@ class Run:
 @pytest.fixture
 def run(tmp_path: Path) -> Run:
     return Run(tmp_path)
+
+
+def test_a_start_on_probation_makes_room_for_the_existing_backlog(tmp_path: Path) -> None:
+    (tmp_path / "gateway.yaml").write_text(CONFIG)
+    site, lane = load(tmp_path, kinds()), Priority.NORMAL
+    layouts = compile_site(site).layouts
+
+    def start(probation: Probation) -> Store:
+        store = Store(
+            site,
+            state=tmp_path / "state",
+            clock=SystemClock(),
+            notify=lambda call, *arguments: call(*arguments),
+            fail=fail,
+            live_only=lambda: None,
+            probation=probation,
+        )
+        store.open(layouts)
+        return store
+
+    with closing(start(Probation())) as store:
+        limit = store._settings.lane_limit(lane)
+        store.journal.cursor(
+            "s", lane=lane, streams=frozenset("s"), keep_ns=10**15, max_bytes=limit, full=OverflowPolicy.BLOCK
+        )
+        store.append(
+            [(Batch(layout=layouts[0], values=(1,), received_ns=1, epoch=store.epoch, seq=1), "s")], lane=lane
+        )
+    with closing(start(Probation(is_active=True))) as store:
+        assert store._settings.lane_limit(lane) > limit
+        store.probation.end()
+        assert store._settings.lane_limit(lane) == limit
 
 
 def test_stop_writes_values_that_were_only_in_memory(run: Run) -> None:

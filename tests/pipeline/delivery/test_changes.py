@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import re
 import struct
 from functools import partial
 
@@ -308,6 +309,31 @@ def test_values_follow_a_swap_of_names(play, how, devices, topic, is_rolled_back
         assert (await site.connect()).values("t/d/a" if is_rolled_back else topic) == site.series(1000)
         await asyncio.sleep(70)
         assert not site.gateway._core.deliveries.earlier_tags
+
+    play(story)
+
+
+def test_a_batch_that_is_already_encoded_follows_a_swap_of_names(play):
+    uplinks = {"u": {"kind": "http", "url": "http://127.0.0.1:8081/", "backoff": {"max": "2s"}}}
+    bodies, status = [], [b"503 Busy"]
+
+    async def serve(reader, writer):
+        with contextlib.suppress(OSError, EOFError), contextlib.closing(writer):
+            while True:
+                head = await reader.readuntil(b"\r\n\r\n")
+                bodies.append(
+                    await reader.readexactly(int(re.search(rb"(?i)content-length: (\d+)", head)[1]))
+                )
+                writer.write(b"HTTP/1.1 %s\r\nContent-Length: 0\r\n\r\n" % status[0])
+
+    async def story(site):
+        await asyncio.start_server(serve, "127.0.0.1", 8081)
+        await site.begin(text(uplinks=uplinks))
+        assert b'"a":1000' in bodies[-1]
+        await site.change(text({"d": device(tags={"b": tag(0), "a": tag(1)})}, uplinks))
+        bodies[:], status[0] = [], b"200 OK"
+        await asyncio.sleep(20)
+        assert set(re.findall(rb'"b":(\d+)', b"".join(bodies))) == {b"1000", b"1001", b"1002"}
 
     play(story)
 
