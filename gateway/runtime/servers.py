@@ -202,7 +202,9 @@ class Servers(FlowService[Compiled]):
         changed = [
             name
             for name, server in self._running.items()
-            if name not in section.servers or section.servers[name].made_from != server.parts.made_from
+            if name not in section.servers
+            or section.servers[name].made_from != server.parts.made_from
+            or name in self._addresses.redefined
         ]
         for name in changed:
             server = self._running.pop(name)

@@ -10,12 +10,13 @@ import msgspec
 
 from gateway.config.served_tables import served_table, served_version
 from gateway.config.site import Site
-from gateway.core.address_moves import Comparison, Move, remedy
+from gateway.core.address_moves import Comparison, EarlierTable, Move, remedy
 from gateway.core.errors import StorageError
 from gateway.core.probation import Probation
 from gateway.core.served_table import ServedTable
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
+from gateway.pipeline.delivery.served.event_routes import EventRoutes
 from gateway.pipeline.delivery.served.stored_tables import (
     Period,
     Reference,
@@ -46,6 +47,7 @@ class ServedAddresses:
     def __init__(self, file: AtomicFile, probation: Probation) -> None:
         self.stored = StoredTables()
         self.warnings: Mapping[str, str] = {}  # about held addresses, by link name
+        self.redefined: Collection[str] = ()  # servers that must restart, to return their events in memory
         self.read_error = self.write_error = ""
         self._file: Final = file
         self._probation: Final = probation
@@ -67,6 +69,7 @@ class ServedAddresses:
     def prepare(self, compiled: Compiled, *, is_rollback: bool = False) -> None:
         """Replace the servers of `compiled` that have moves which are not accepted. Safe in a thread."""
         stored, site, version = self.stored, compiled.site, served_version(compiled.site)
+        self.redefined = ()
         if version == stored.site_version and len(stored.references) == 1:
             data = stored.tables.get(stored.references[0].table, b"")
             self._prepared = _Prepared(version, site, stored.references, data, {})
@@ -76,6 +79,11 @@ class ServedAddresses:
         references, moves = stored.references_for(digest), {}
         if references != (Reference(digest),):
             moves = Comparison(stored.earlier(references), table).unaccepted()
+        for before in stored.earlier(item for item in stored.references[-1:] if item.table != digest):
+            after = EarlierTable(table)
+            self.redefined = [
+                name for name in table.servers if EventRoutes(before, name, after, name).reasons
+            ]
         if is_rollback:
             moves = {name: items for name, items in moves.items() if any(move.is_held for move in items)}
         held = {name: tuple([move.row for move in items]) for name, items in moves.items()}

@@ -124,3 +124,15 @@ def test_events_that_stay_aside_expire_as_a_reported_loss(tmp_path):
         assert await site.total("set_aside") == 0
 
     play(tmp_path, story)
+
+
+def test_events_in_memory_are_set_aside_if_only_the_input_of_an_expression_changes(tmp_path):
+    points = explicit("dnp3", ["p1"], expr="value + 0")
+
+    async def story(site):
+        await site.begin(text("dnp3", {"p1": 1}, points))
+        await site.change(text("dnp3", {"p1": 2}, points))
+        await site.visit("dnp3")
+        assert site.received(1) == [2001, 2002]
+
+    play(tmp_path, story)
