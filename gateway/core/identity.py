@@ -6,8 +6,8 @@ State that was stored by name is therefore already stored by identity.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Mapping
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -74,6 +74,9 @@ class Entry(NamedTuple):
         return self.uid or self.name
 
 
+_Key: TypeAlias = str | bool | tuple[str, str]
+
+
 def match(old: Iterable[Entry], new: Iterable[Entry]) -> dict[str, str]:
     """Return the new name of each old entry that remains, by its old name.
 
@@ -83,7 +86,7 @@ def match(old: Iterable[Entry], new: Iterable[Entry]) -> dict[str, str]:
     """
     before, after = list(old), list(new)
     stated = {entry.uid for entry in (*before, *after) if entry.uid}
-    keys: tuple[Callable[[Entry], Hashable], ...] = (
+    keys: tuple[Callable[[Entry], _Key], ...] = (
         lambda entry: entry.identity in stated and entry.identity,
         lambda entry: entry.address and (entry.address, entry.name),
         lambda entry: entry.address,
@@ -99,9 +102,9 @@ def match(old: Iterable[Entry], new: Iterable[Entry]) -> dict[str, str]:
     return pairs
 
 
-def _unique(entries: Iterable[Entry], key: Callable[[Entry], Hashable]) -> dict[Hashable, str]:
+def _unique(entries: Iterable[Entry], key: Callable[[Entry], _Key]) -> dict[_Key, str]:
     """Return the names of the entries by key, without the keys that are false or occur twice."""
-    names: dict[Hashable, str] = {}
+    names: dict[_Key, str] = {}
     for entry in entries:
         if value := key(entry):
             names[value] = "" if value in names else entry.name

@@ -63,7 +63,7 @@ class ChangePlanner:
                 return
             active = await self.describe(self._compiled())
             try:
-                self._stored = await self._worker.run(self._file.read) or b""
+                self._stored = await self._worker.run(lambda: self._file.read() or b"")
                 if self._stored not in {b"", active}:
                     log_plan(await self._plan(self._stored, active, is_start=True))
             except (StorageError, ValueError) as error:

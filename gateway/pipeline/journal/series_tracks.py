@@ -22,7 +22,8 @@ class SeriesTracks:
         """Make a point's series the active one of its tag, and return its track."""
         previous, ended = self.active[point.name], self._ended.setdefault(point.name, {})
         ended[series_of(previous.point)] = previous
-        track = self.active[point.name] = ended.pop(series_of(point), None) or create(point)
+        series = series_of(point)
+        track = self.active[point.name] = ended.pop(series) if series in ended else create(point)
         track.since_ns = previous.since_ns
         return track
 

@@ -26,7 +26,7 @@ class EventRoutes:
         self.reasons: Final[dict[SourceId, str]] = {}  # for each source whose events cannot be sent
         self.columns: Final[dict[SourceId, int]] = {}  # for each other source, in `layout`
         self.targets: Final[list[EventSource]] = []  # by column
-        points = []
+        points: list[Point] = []
         for key, row, source in _sources(old, old_server):
             for group in source.groups:
                 self.sources.setdefault((group, source.point), []).append(key)
