@@ -13,7 +13,7 @@ from gateway.core.point import Priority
 from gateway.core.samples import GapReason
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
-from gateway.disk.state_directory import FIRST_EPOCH
+from gateway.disk.state_directory import FIRST_EPOCH, HISTORY_LIMITS
 from gateway.features.backup.cli import restore_command
 from gateway.features.backup.restore import restore
 from gateway.features.backup.scope import Scope
@@ -79,6 +79,15 @@ def test_a_journal_that_does_not_continue_the_backup_is_replaced_but_inhibits_st
     assert seqs(used.state) == [6]
     assert (used.state / "interventions").read_text() == "new"
     assert "the audit log and the used command ids" in done.plan.set_aside
+
+
+@pytest.mark.parametrize("limits", ["as saved", "raised"])
+def test_history_that_may_expire_is_listed(used, tmp_path, limits):
+    file, path = tmp_path / "later.backup", used.state / "journal" / HISTORY_LIMITS
+    path.write_text("as saved")
+    used.save(file)
+    path.write_text(limits)
+    assert ("any history" in used.restore(file, force=True).plan.set_aside[-1]) == (limits == "raised")
 
 
 def test_the_command_lists_the_effect_first_and_audits_the_restore(used, file):
