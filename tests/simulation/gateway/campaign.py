@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from tests.simulation.gateway.generator import STEPS, generate
+from tests.simulation.gateway.generator import PROFILE_NAMES, STEPS, generate
 from tests.simulation.gateway.oracle.timeline import Violation
 from tests.simulation.gateway.planted import PlantedFault, load_faults
 from tests.simulation.gateway.runner import run
@@ -30,6 +30,7 @@ def main(arguments: list[str]) -> int:
     task.add_argument("--story", nargs="+", metavar="FILE|SEED", help="run these stories")
     parser.add_argument("--start", type=int, default=0, metavar="S", help="first seed")
     parser.add_argument("--steps", type=int, default=STEPS, help="length of each story")
+    parser.add_argument("--profile", choices=PROFILE_NAMES, help="default: each seed selects one")
     parser.add_argument("--jobs", type=int, default=1, help="number of processes")
     parser.add_argument("--shrink", type=int, default=60, metavar="RUNS", help="limit for each kind; 0: off")
     parser.add_argument(
@@ -43,7 +44,9 @@ def main(arguments: list[str]) -> int:
     )
     args = parser.parse_args(arguments)
     stories = [
-        generate(int(source), args.steps) if source.isdigit() else Story.parse(Path(source).read_text())
+        generate(int(source), args.steps, args.profile)
+        if source.isdigit()
+        else Story.parse(Path(source).read_text())
         for source in args.story or map(str, range(args.start, args.start + args.seeds))
     ]
     stories = [story for story in stories if story.site.keys() >= set(args.parts)]

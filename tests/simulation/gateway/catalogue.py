@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.simulation.gateway.changes import engineer, pumps, receivers
 from tests.simulation.gateway.parts import (
     actuator,
     bridges,
@@ -49,6 +50,16 @@ PARTS: dict[str, type[Part]] = {
         meter.Meter,
         tank.Tank,
         press.Press,
+        pumps.Pumps,
+        receivers.East,
+        receivers.West,
+        receivers.Host,
+        receivers.Hook,
+        receivers.Dispatch,
+        receivers.Utility,
+        receivers.Hmi,
+        receivers.Archive,
+        engineer.Engineer,
     )
 }
 ALWAYS = ("gateway", "disk", "clock")  # present even if a story does not list them
@@ -56,4 +67,4 @@ ALWAYS = ("gateway", "disk", "clock")  # present even if a story does not list t
 
 def is_complete(site: Site) -> bool:
     """Return whether a site has a device, and everything that its parts need."""
-    return any(name in site for name in DEVICES) and all(PARTS[name].fits(site) for name in site)
+    return any(name in site for name in (*DEVICES, "pumps")) and all(PARTS[name].fits(site) for name in site)

@@ -79,6 +79,10 @@ class Disk:
                 path.write_bytes(contents[path])
             else:
                 path.unlink(missing_ok=True)
+        self.sync()
+
+    def sync(self) -> None:
+        """Make all changes durable. No process may be running."""
         for changes in (self._nodes, self._synced_names, self._renamed_to):
             changes.clear()
 

@@ -9,22 +9,37 @@ from __future__ import annotations
 from random import Random
 
 from tests.simulation.gateway.catalogue import PARTS, is_complete
+from tests.simulation.gateway.changes import scenes
 from tests.simulation.gateway.profiles import PROFILES
 from tests.simulation.gateway.story import Site, Story
 
 STEPS = 20
+CHANGES, CHANGES_SHARE = "changes", 0.15
+PROFILE_NAMES = (*(profile.name for profile in PROFILES), CHANGES)
 OTHER_PARTS_SHARE = 0.3  # makes the parts that a profile does not require rarer
 WAITS_S = (0.003, 0.05, 0.4, 1, 2, 2, 5, 5, 12, 12, 25, 50)
 
 
-def generate(seed: int, length: int = STEPS) -> Story:
+def generate(seed: int, length: int = STEPS, profile_name: str | None = None) -> Story:
+    """Return the story of a seed. Unless a profile is named, the seed selects one."""
+    dice = Random(f"{CHANGES} {seed}")  # a separate stream, which leaves the other seeds their stories
+    if (dice.random() < CHANGES_SHARE and profile_name is None) or profile_name == CHANGES:
+        return _changes(seed, dice, length)
     dice = Random(seed)
     (profile,) = dice.choices(PROFILES, [profile.weight for profile in PROFILES])
+    profile = next((other for other in PROFILES if other.name == profile_name), profile)
     site = _choose_site(dice, profile.parts(dice))
     steps: list[str] = []
     while len(steps) < length:
         steps += profile.scene(dice, site) if profile.scene else _interleave(dice, site, length)
     return Story(seed, site, tuple(step for group in steps[:length] for step in group.split("; ")))
+
+
+def _changes(seed: int, dice: Random, length: int) -> Story:
+    site, steps = scenes.choose_site(dice), []
+    while len(steps) < length:
+        steps += scenes.scene(dice, site)
+    return Story(seed, site, tuple(steps))
 
 
 def _interleave(dice: Random, site: Site, length: int) -> list[str]:
@@ -52,7 +67,7 @@ def _choose_site(dice: Random, required: Site) -> Site:
         site: Site = {}
         for name, part in PARTS.items():
             share = part.share * (OTHER_PARTS_SHARE if required and part.share < 1 else 1)
-            if name in required or (dice.random() < share and part.fits(site)):
+            if name in required or (share and dice.random() < share and part.fits(site)):
                 site[name] = part.choose(dice, site) | required.get(name, {})
         if is_complete(site):
             return site

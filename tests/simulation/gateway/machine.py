@@ -203,6 +203,10 @@ class Machine:
         """Send SIGTERM, wait for the process to end, and return its exit code."""
         if self.is_running:
             self._loop.call_soon(self._loop.signal_handlers[signal.SIGTERM], context=self._context)
+        return await self.wait()
+
+    async def wait(self) -> int | None:
+        """Wait for the process to end, and return its exit code."""
         await asyncio.shield(self._process)
         return self.exit_code
 

@@ -42,7 +42,9 @@ def test_the_story_in_the_manual_runs():
 
 def test_two_processes_produce_the_same_trace(tmp_path):
     steps = "wait 2,cloud goes refuse,disk fill,wait 2,disk free,gateway reload,gateway power_cut".split(",")
-    story = Story(1, {name: {} for name in PARTS if name != "lever"}, tuple(steps))
+    story = Story(
+        1, {name: {} for name, part in PARTS.items() if part.share and name != "lever"}, tuple(steps)
+    )
     (tmp_path / "story.yaml").write_text(str(story))
     command = [sys.executable, "-m", "tests.simulation.gateway", "--trace", "--shrink=0", "--story"]
     output = subprocess.check_output(

@@ -62,6 +62,8 @@ class Arrival(NamedTuple):
     unit: str | None = None
     is_response: bool = False  # to a request for the current value
     is_historical: bool = False  # flagged so that it does not replace the current value
+    scale: float = 1  # by which `number` was multiplied
+    topic: str | None = None  # on a changing site, the first level; empty for an uplink without topics
 
 
 @dataclass
@@ -103,6 +105,7 @@ class Sample(NamedTuple):
     history: dict[str, Any] | None
     reasons: list[str]
     warnings: list[str]
+    notices: list[str]
 
 
 class Log(NamedTuple):

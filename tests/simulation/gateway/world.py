@@ -33,6 +33,7 @@ class World:
         self.running = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
         self._boots = 0
+        self.keeps_file = False  # whether a part edits the file, so that it is not generated again
         trace.origin_ns = self.machine.clock.true_ns()
         self.record_clock()
 
@@ -71,6 +72,8 @@ class World:
         self.trace.runs.append(Run(self._boots, self.now_s()))
         async with asyncio.timeout(TIMEOUT_S):
             await self.machine.start()
+        for part in self.parts.values():
+            part.on_started()
         self.running.set()
 
     async def boot(self, *, after_s: float, clock: str) -> None:
@@ -104,12 +107,16 @@ class World:
         async with asyncio.timeout(TIMEOUT_S):
             return (await self.machine.request("GET", path)).json()
 
-    def _configure(self) -> None:
+    def configuration(self) -> Config:
         config: Config = {"version": 1, "journal": {}, "links": {}, "devices": {}, "uplinks": {}}
         config |= {"publish": [], "expose": []}
         for part in self.parts.values():
             part.configure(config)
-        self.machine.configure(json.dumps({key: value for key, value in config.items() if value}, indent=1))
+        return {key: value for key, value in config.items() if value}
+
+    def _configure(self) -> None:
+        if not self.keeps_file:
+            self.machine.configure(json.dumps(self.configuration(), indent=1))
 
     # Recording
 
@@ -133,6 +140,7 @@ class World:
                 status["journal"].get("history"),
                 [self._portable(text) for text in health.get("reasons", ())],
                 [self._portable(text) for text in health.get("warnings", ())],
+                [self._portable(text) for text in health.get("notices", ())],
             )
         )
         self._collect_logs()

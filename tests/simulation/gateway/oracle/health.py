@@ -123,7 +123,9 @@ def nothing_crashes(timeline: Timeline) -> Iterator[Violation]:
         if log.traceback:
             error = log.traceback.strip().splitlines()[-1].partition(":")[0]
             yield Violation(f"traceback: {error}", f"at {log.at_s:.1f} s: {log.message}\n{log.traceback}")
-        elif log.message.startswith("configuration rejected"):
+        elif log.message.startswith("configuration rejected") and not any(
+            0 <= note.at_s - log.at_s < 1 for note in trace.noted("rightly rejected")
+        ):
             yield Violation("reload rejected", f"at {log.at_s:.1f} s: {log.message}")
     for run in trace.runs:
         errors = [log.message for log in trace.logs if run.to_s <= log.at_s <= run.exited_s]

@@ -5,6 +5,8 @@ from __future__ import annotations
 from tests.simulation.gateway.oracle import (
     alarms,
     bridges,
+    changed_state,
+    changed_values,
     commands,
     delivery,
     figures,
@@ -43,17 +45,23 @@ LAWS = (
     *alarms.LAWS,
     *records.LAWS,
 )
+LAWS_OF_CHANGES = (health.nothing_crashes, *changed_values.LAWS, *changed_state.LAWS)
 
 
 def check(trace: Trace) -> list[Violation]:
     """Return the first violation of each law."""
     timeline = Timeline(trace)
-    return [violation for law in LAWS if (violation := next(iter(law(timeline)), None))]
+    laws = LAWS_OF_CHANGES if "engineer" in trace.site else LAWS
+    return [violation for law in laws if (violation := next(iter(law(timeline)), None))]
 
 
 def is_settled(trace: Trace) -> bool:
     """Return whether the site has recovered and delivered its backlogs, so that the story can end early."""
     timeline = Timeline(trace)
+    if "engineer" in trace.site:
+        return not any(changed_values.everything_recovers(timeline)) and not any(
+            changed_values.waiting_values_arrive(timeline)
+        )
     return not any(health.everything_recovers(timeline)) and not any(
         delivery.accepted_values_arrive(timeline)
     )

@@ -21,6 +21,11 @@ class Client(Remote):
     modes = (*NETWORK_MODES, "refuse")
     weight = 0.4
     poll_s = 9.1
+    _responding_run = 0  # the number of the gateway's process that has responded on the current connection
+
+    @property
+    def is_connected(self) -> bool:
+        return self._responding_run == len(self.trace.runs)
 
     def add_server(self, config: Config, link: Config, exposure: Config) -> None:
         retuned = {"connections": 12} if self.is_retuned else {}
@@ -34,6 +39,7 @@ class Client(Remote):
 
     def keep_alive(self) -> None:
         """Restart the idle timeout, because the server has responded."""
+        self._responding_run = len(self.trace.runs)
         if not self._idle.expired():
             self._idle.reschedule(asyncio.get_running_loop().time() + IDLE_S)
 
@@ -43,6 +49,7 @@ class Client(Remote):
             with suppress(*DISCONNECTED):
                 async with asyncio.timeout(IDLE_S) as self._idle:
                     await self.converse(*await asyncio.open_connection("127.0.0.1", self.port))
+            self._responding_run = 0
             await asyncio.sleep(RECONNECT_S)
 
 

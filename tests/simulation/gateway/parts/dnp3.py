@@ -96,6 +96,9 @@ class Master(EventClient):
             self.keep_alive()
             self.line.receive(data)
 
+    def tag_at(self, address: int) -> str:
+        return self.tags[address]
+
     async def _poll(self, writer: asyncio.StreamWriter) -> None:
         while not writer.is_closing():
             self.session.submit(requests.integrity(), token=object())
@@ -110,9 +113,8 @@ class Master(EventClient):
             rows = zip(objects.indexes, objects.column("value"), objects.column("flags"), times, strict=True)
             for index, number, flags, time_ms in rows:
                 quality = "good" if flags == ONLINE else "uncertain" if flags & ONLINE else "bad"
-                self.world.arrive(
-                    self.name,
-                    self.tags[index],
+                self.arrive(
+                    self.tag_at(index),
                     None if quality == "bad" else number,
                     quality,
                     time_ms=time_ms,

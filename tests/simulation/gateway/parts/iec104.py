@@ -112,18 +112,19 @@ class Centre(EventClient):
             elif asdu and asdu[0] != terms.C_IC_NA_1:
                 self.world.note(self.name, "asdu", asdu)
 
+    def tag_at(self, address: int) -> str:
+        return dict(enumerate(self.tags, FIRST_SERVED)).get(address, str(address))
+
     async def _interrogate(self, link: Link) -> None:
         while not link.writer.is_closing():
             link.send(terms.C_IC_NA_1, 6, bytes([0, 0, 0, terms.INTERROGATED]))
             await asyncio.sleep(self.poll_s)
 
     def _receive(self, asdu: bytes) -> None:
-        tags = dict(enumerate(self.tags, FIRST_SERVED))
         for address, number, flags, time_ms in decode_floats(asdu):
             quality = "bad" if flags & 0x80 else "uncertain" if flags else "good"
-            self.world.arrive(
-                self.name,
-                tags.get(address, str(address)),
+            self.arrive(
+                self.tag_at(address),
                 None if quality == "bad" else number,
                 quality,
                 time_ms=time_ms,

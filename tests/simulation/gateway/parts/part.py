@@ -51,6 +51,13 @@ class Part:
     async def start(self) -> None:
         """Start the peer, before the gateway's first start."""
 
+    def on_started(self) -> None:
+        """Take note that a process of the gateway has started."""
+
+    def arrive(self, tag: str, value: Any, quality: str, **fields: Any) -> None:
+        """Record that this part got a value."""
+        self.world.arrive(self.name, tag, value, quality, **fields)
+
     async def observe(self) -> None:
         """Query the running gateway: after each wait, before each stop, and at the end."""
 

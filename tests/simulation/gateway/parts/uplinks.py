@@ -45,7 +45,7 @@ class Uplink(Remote):
                 field[tag] if isinstance(field, dict) else field for field in (message["t"], message["ts"])
             )
             quality = message.get("q", {}).get(tag, "good")
-            self.world.arrive(self.name, f"{device}/{tag}", number, quality, time_ms=time_ms, origin=origin)
+            self.arrive(f"{device}/{tag}", number, quality, time_ms=time_ms, origin=origin)
 
 
 class BrokerUplink(Uplink):
@@ -97,9 +97,7 @@ class Cloud(BrokerUplink):
             return False
         data = json.loads(payload)
         if "/" in name:
-            self.world.arrive(
-                self.name, name, data["v"], data["q"], time_ms=data["t"], origin=data["ts"], unit=data["u"]
-            )
+            self.arrive(name, data["v"], data["q"], time_ms=data["t"], origin=data["ts"], unit=data["u"])
         else:
             self.receive_scan(name, data)
         return True
@@ -120,7 +118,7 @@ class Scada(BrokerUplink):
             self._births: dict[str, dict[int, tuple[str, str]]] = {}
         elif kind == "DDEATH":
             for tag, _ in self._births.pop(device, {}).values():
-                self.world.arrive(self.name, tag, None, "bad")
+                self.arrive(tag, None, "bad")
         elif kind in {"DBIRTH", "DDATA"} and device != "actuator":  # its values cannot be traced
             if kind == "DBIRTH":
                 self._births[device] = {}
@@ -136,9 +134,9 @@ class Scada(BrokerUplink):
         if is_birth:
             self._births[device][metric.alias] = f"{device}/{metric.name}", properties.get("engUnit", "")
         tag, unit = self._births.get(device, {}).get(metric.alias, ("a metric without a birth", ""))
-        values = (metric.long_value, metric.double_value, metric.string_value)
-        self.world.arrive(
-            self.name,
+        signed = metric.long_value and (metric.long_value + 2**63) % 2**64 - 2**63
+        values = (signed, metric.double_value, metric.string_value)
+        self.arrive(
             tag,
             next((value for value in values if value is not None), None),
             properties.get("Detail")

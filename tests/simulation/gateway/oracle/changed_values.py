@@ -1,0 +1,236 @@
+"""A value keeps its meaning and its receivers while the configuration changes."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import pairwise
+
+from tests.simulation.gateway.oracle.editions import Definition, Edition, Editions
+from tests.simulation.gateway.oracle.health import FAILED
+from tests.simulation.gateway.oracle.timeline import COMMIT_S, Timeline, Violation
+from tests.simulation.gateway.trace import Arrival, Trace, Value
+
+UNITS = {"W": ("power", 1), "kW": ("power", 1e3), "MW": ("power", 1e6), "bar": ("pressure", 1)}
+EVENT_SERVERS = ("dispatch", "utility")
+SET_ASIDE = re.compile("set aside|waiting for|rejected")
+TRANSIT_S = 0.2
+
+
+def values_keep_their_meaning(timeline: Timeline) -> Iterator[Violation]:
+    """A value arrives only where it was selected for, with its own name or address, scale and unit."""
+    trace, editions = timeline.trace, Editions(timeline.trace)
+    for arrival in trace.arrivals:
+        receiver, value = arrival.receiver, trace.values.get(arrival.number)
+        if value is None or not value.sent_s:
+            yield Violation(f"wrong value at {receiver}", str(arrival))
+            continue
+        held = value.sent_s[0], min(arrival.at_s, _superseded_s(timeline, value))
+        detail = f"{arrival} for {value.tag}, read from {held[0]:.1f} s"
+        if not any(_has_meaning(arrival, tag) for tag in editions.definitions(value.tag, *held)):
+            yield Violation(f"wrong scale or unit at {receiver}", detail)
+        if receiver == "archive":
+            (edition,) = editions.during(arrival.at_s, arrival.at_s)
+            point = edition.point_at(receiver, arrival.tag)
+            if point != value.tag and value.tag not in editions.holders(
+                edition.points[point].identity, *held
+            ):
+                yield Violation("history of another field point", detail)
+        elif "/" not in arrival.tag or receiver in {"api", "host"}:
+            faults = timeline.faults(receiver, arrival.at_s - 5, arrival.at_s)
+            sent_s = min([arrival.at_s, *(fault.from_s for fault in faults if fault.mode != "refuse")])
+            current = editions.during(sent_s - TRANSIT_S, arrival.at_s)
+            if all(edition.point_at(receiver, arrival.tag) != value.tag for edition in current):
+                yield Violation(f"value of another field point at {receiver}", detail)
+        elif not _has_own_name(editions, arrival, value):
+            yield Violation(f"wrong name at {receiver}", detail)
+        if arrival.topic is not None and not any(
+            rule.receiver == receiver
+            and value.tag in rule.points
+            and arrival.topic in _topics(editions, mark, value)
+            for edition in editions.during(*held)
+            for mark, rule in edition.rules.items()
+        ):
+            yield Violation(f"unselected value at {receiver}", detail)
+
+
+def _superseded_s(timeline: Timeline, value: Value) -> float:
+    """Return when the gateway certainly had a newer value."""
+    number = value.number + 1
+    while later := timeline.trace.values.get(number):
+        for sent_s in later.sent_s:
+            if not timeline.faults("pumps", sent_s - 1, sent_s + TRANSIT_S):
+                return sent_s + TRANSIT_S
+        number += 1
+    return math.inf
+
+
+def _has_meaning(arrival: Arrival, tag: Definition) -> bool:
+    (quantity, size), (expected, expected_size) = UNITS[arrival.unit or tag.unit], UNITS[tag.unit]
+    return quantity == expected and math.isclose(arrival.scale * size, tag.scale * expected_size)
+
+
+def _has_own_name(editions: Editions, arrival: Arrival, value: Value) -> bool:
+    """Return whether a value has a name of its field point, or parts of two that name no other point."""
+    names = [tag.name for tag in editions.definitions(value.tag, value.sent_s[0], arrival.at_s)]
+    device, tag = arrival.tag.replace("-removed", "").split("/")
+    return arrival.tag in names or (
+        any(name.startswith(f"{device}/") for name in names)
+        and any(name.endswith(f"/{tag}") for name in names)
+        and not editions.during(arrival.at_s, arrival.at_s)[0].point_at(arrival.receiver, arrival.tag)
+    )
+
+
+def _topics(editions: Editions, mark: str, value: Value) -> set[str]:
+    return {
+        edition.rules[mark].topic for edition in editions.during(value.sent_s[0]) if mark in edition.rules
+    }
+
+
+def _accepted(timeline: Timeline, editions: Editions) -> Iterator[tuple[Value, list[Edition]]]:
+    """Yield each accepted value, and the editions under one of which it was accepted."""
+    for value in timeline.trace.values.values():
+        if value.made_s <= timeline.trace.healed_s and (at_s := timeline.accepted_s(value)) < math.inf:
+            possible = editions.during(value.sent_s[0], at_s - COMMIT_S + 0.1)
+            if all(value.tag in edition.points for edition in possible):
+                yield value, possible
+
+
+def waiting_values_arrive(timeline: Timeline) -> Iterator[Violation]:
+    """Each accepted value arrives, unless a change has left it no place and health names its receiver."""
+    trace, editions = timeline.trace, Editions(timeline.trace)
+    arrived = defaultdict(set)
+    for arrival in trace.arrivals:
+        if not arrival.is_response:
+            arrived[arrival.receiver, arrival.number].add(arrival.topic)
+    for value, possible in _accepted(timeline, editions):
+        later, point, missing = editions.during(value.sent_s[0]), value.tag, []
+        for mark, rule in possible[0].rules.items():
+            is_owed = all(
+                mark in edition.rules and point in edition.rules[mark].points for edition in possible
+            )
+            if is_owed and not arrived[rule.receiver, value.number] & _topics(editions, mark, value):
+                has_place = rule.receiver in later[-1].names
+                if rule.receiver == "host":  # Sparkplug can send only the metrics of its current births
+                    has_place = all(
+                        _metric(item, mark, point) == _metric(later[-1], mark, point) for item in possible
+                    )
+                missing.append((rule.receiver, has_place))
+        for place in possible[0].served:
+            is_owed = place[0] in EVENT_SERVERS and all(_event(edition, place, point) for edition in possible)
+            if is_owed and not arrived[place[0], value.number]:
+                missing.append(
+                    (
+                        place[0],
+                        all(
+                            _event(item, place, point) == _event(later[-1], place, point) for item in possible
+                        ),
+                    )
+                )
+        for receiver, has_place in missing:
+            detail = f"{value.number} of {point}, read at {value.sent_s[0]:.1f} s; {_reports(trace)}"
+            if not any(_names_backlog(editions, receiver, text) for text in _reports(trace)):
+                yield Violation(f"value lost for {receiver}", detail)
+            elif has_place:
+                yield Violation(f"value set aside without cause for {receiver}", detail)
+
+
+def _metric(edition: Edition, mark: str, point: str) -> object:
+    rule = edition.rules.get(mark)
+    return rule and point in rule.points and (rule.text, edition.points[point])
+
+
+def _event(edition: Edition, place: tuple[str, str], point: str) -> tuple[float, str] | None:
+    """Return the scale and unit with which an address serves a field point, if it does."""
+    if edition.served.get(place) != point or place in edition.moved:
+        return None
+    return edition.points[point].scale, edition.points[point].unit
+
+
+def _reports(trace: Trace) -> list[str]:
+    sample = trace.samples[-1]
+    failures = [f"{name}: {reason}" for name, (state, reason) in sample.components.items() if state in FAILED]
+    return [*sample.reasons, *sample.warnings, *sample.notices, *failures]
+
+
+def _names_backlog(editions: Editions, receiver: str, text: str) -> bool:
+    names = {edition.names.get(receiver) for edition in editions.all}
+    return bool(SET_ASIDE.search(text) and names & set(re.findall(r"\w+", text)))
+
+
+def history_continues(timeline: Timeline) -> Iterator[Violation]:
+    """A query by the current name finds what was recorded for the same identity."""
+    editions = Editions(timeline.trace)
+    for note in timeline.trace.noted("query", "archive"):
+        for value, possible in _accepted(timeline, editions):
+            if (
+                value.number not in note.data
+                and not any(
+                    gap.data - 1 < value.sent_s[0] < gap.at_s
+                    for gap in timeline.trace.noted("unrecorded since")
+                )
+                and timeline.accepted_s(value) < note.at_s - 1
+                and all(editions.continues(value.tag, edition.applied_s, note.at_s) for edition in possible)
+            ):
+                yield Violation("value missing from history", f"at {note.at_s:.1f} s: {value}")
+
+
+def addresses_stay(timeline: Timeline) -> Iterator[Violation]:
+    """A running gateway accepts no change with which a pattern gives an address to another field point."""
+    for before, after in pairwise(Editions(timeline.trace).all):
+        if after.how in {"form", "editor", "reload"} and (moved := after.moved.keys() - before.moved.keys()):
+            yield Violation(f"addresses move by {after.how}", f"at {after.from_s:.1f} s: {sorted(moved)}")
+
+
+def everything_recovers(timeline: Timeline) -> Iterator[Violation]:
+    """In the end, each rule and address has good values, and health reports only what a change has caused."""
+    trace, last = timeline.trace, Editions(timeline.trace).all[-1]
+    reports = _reports(trace)
+    if last.moved and not any("address" in text for text in reports):
+        yield Violation("moved addresses are not reported", str(last.moved))
+    for name, (state, reason) in trace.samples[-1].components.items():
+        if state in FAILED and not (SET_ASIDE.search(reason) or (last.moved and "address" in reason)):
+            yield Violation(f"{name.partition('/')[0]} does not recover", f"{name}: {reason}")
+    current = {
+        (arrival.receiver, arrival.topic, arrival.tag, value.tag)
+        for arrival in trace.arrivals
+        if arrival.quality == "good" and (value := trace.values.get(arrival.number))
+        if value.made_s > trace.healed_s
+    }
+    due = [
+        (rule.receiver, rule.topic, last.points[point].name, point)
+        for rule in last.rules.values()
+        for point in rule.points
+    ]
+    due += [
+        (place[0], None, place[1], point) for place, point in last.served.items() if place not in last.moved
+    ]
+    for route in due:
+        if route[-1] in trace.tags and route not in current:
+            yield Violation(f"no good value at {route[0]} after the repair", str(route))
+
+
+def nothing_is_dropped(timeline: Timeline) -> Iterator[Violation]:
+    """Accounts balance, and have no drops, because these stories reach no limit."""
+    for sample in timeline.trace.samples:
+        for account in sample.accounts:
+            terms, detail = (
+                [account[term] for term in ("delivered", "waiting", "set_aside")],
+                f"at {sample.at_s:.1f} s: {account}",
+            )
+            if account["dropped"]:
+                yield Violation(f"{account['kind']} drops as {min(account['dropped_by'])}", detail)
+            elif min(terms) < 0 or sum(terms) != account["accepted"]:
+                yield Violation(f"account of a {account['kind']} does not balance", detail)
+
+
+LAWS = (
+    values_keep_their_meaning,
+    waiting_values_arrive,
+    history_continues,
+    addresses_stay,
+    everything_recovers,
+    nothing_is_dropped,
+)

@@ -1,0 +1,84 @@
+"""The successive configurations of a changing site, in terms of field points such as `2:sp`."""
+
+from __future__ import annotations
+
+import math
+from typing import NamedTuple
+
+from tests.simulation.gateway.trace import Trace
+
+
+class Definition(NamedTuple):
+    """How a configuration presents a field point."""
+
+    name: str
+    identity: str
+    type: str
+    scale: float
+    unit: str
+
+
+class Rule(NamedTuple):
+    receiver: str
+    topic: str  # the first level; empty if the protocol has none
+    points: tuple[str, ...]
+    text: str
+
+
+class Edition(NamedTuple):
+    """One configuration. It took effect between `from_s` and `applied_s`."""
+
+    from_s: float
+    applied_s: float
+    how: str  # form, editor, reload, stopped, rollback, restore or start
+    points: dict[str, Definition]
+    names: dict[str, str]  # of the uplink or server of each receiver
+    rules: dict[str, Rule]  # by a mark that no edit changes
+    served: dict[tuple[str, str], str]  # the field point for each receiver and address
+    moved: dict[
+        tuple[str, str], str
+    ]  # addresses that a pattern took, with the field point that clients expect
+
+    def point_at(self, receiver: str, target: str) -> str | None:
+        """Return the field point that a receiver means by a name or an address."""
+        if "/" in target:
+            return next((point for point, tag in self.points.items() if tag.name == target), None)
+        return self.moved.get((receiver, target)) or self.served.get((receiver, target))
+
+
+class Editions:
+    """An index of the notes `edition`."""
+
+    def __init__(self, trace: Trace) -> None:
+        self.all: list[Edition] = [note.data for note in trace.noted("edition")]
+        self._ends = [*(edition.applied_s for edition in self.all[1:]), math.inf]
+
+    def during(self, from_s: float, to_s: float = math.inf) -> list[Edition]:
+        """Return those that may have been in effect at some time within a period."""
+        return [
+            edition
+            for edition, end_s in zip(self.all, self._ends, strict=True)
+            if edition.from_s <= to_s and end_s > from_s
+        ]
+
+    def definitions(self, point: str, from_s: float, to_s: float = math.inf) -> list[Definition]:
+        return [edition.points[point] for edition in self.during(from_s, to_s) if point in edition.points]
+
+    def holders(self, identity: str, from_s: float, to_s: float) -> set[str]:
+        """Return the field points that had an identity within a period."""
+        editions = self.during(from_s, to_s)
+        return {point for item in editions for point, tag in item.points.items() if tag.identity == identity}
+
+    def continues(self, point: str, from_s: float, to_s: float) -> bool:
+        """Return whether the state that a field point had at one time is due to it at another.
+
+        It is if only forms were used, or if the point has the same identity again and no other had it.
+        """
+        first, *later = self.during(from_s, to_s)
+        last = later[-1] if later else first
+        if point not in first.points or point not in last.points:
+            return False
+        if all(edition.how == "form" and point in edition.points for edition in later):
+            return True
+        identity = first.points[point].identity
+        return identity == last.points[point].identity and self.holders(identity, from_s, to_s) == {point}
