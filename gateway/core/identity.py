@@ -85,7 +85,8 @@ def match(old: Iterable[Entry], new: Iterable[Entry]) -> dict[str, str]:
     address is a new entry.
     """
     before, after = list(old), list(new)
-    stated = {entry.uid for entry in (*before, *after) if entry.uid}
+    if stated := {entry.uid for entry in (*before, *after) if entry.uid}:
+        stated -= _corrected(before, after)
     keys: tuple[Callable[[Entry], _Key], ...] = (
         lambda entry: entry.identity in stated and entry.identity,
         lambda entry: entry.address and (entry.address, entry.name),
@@ -100,6 +101,21 @@ def match(old: Iterable[Entry], new: Iterable[Entry]) -> dict[str, str]:
         before = [entry for entry in before if entry.name not in pairs]
         after = [entry for entry in after if entry.name not in taken]
     return pairs
+
+
+def _corrected(old: list[Entry], new: list[Entry]) -> set[str]:
+    """Return each `uid` that only one side states, and that would pair two addresses which both remain.
+
+    Such a key was added after a swap by hand, or lost in a restore. The entries themselves have not moved.
+    """
+    before = {entry.identity: entry for entry in old}
+    remaining = {entry.address for entry in old if entry.address} & {entry.address for entry in new}
+    return {
+        entry.identity
+        for entry in new
+        if (earlier := before.get(entry.identity)) is not None and earlier.uid != entry.uid
+        if earlier.address != entry.address and remaining >= {earlier.address, entry.address}
+    }
 
 
 def _unique(entries: Iterable[Entry], key: Callable[[Entry], _Key]) -> dict[_Key, str]:

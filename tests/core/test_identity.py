@@ -151,3 +151,16 @@ def test_a_tag_that_moves_to_another_device_is_found_but_loses_its_identity():
     succession = Succession(old, site("l@h", a=device("l", "1", "w=x@1"), b=device("l", "1", "z@2")))
     assert succession.tags == {"a/x": "a/w", "a/y": "b/z"}
     assert list(filter(succession.is_lost, ["a", "a/x", "a/y", "a/unknown", "b", ""])) == ["a/y"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("a@1 b@2", "a=b@1 b=a@2", {"a": "a", "b": "b"}),  # added after a swap by hand
+        ("a=b@1 b=a@2", "a@1 b@2", {"a": "a", "b": "b"}),  # lost in a restore
+        ("a=c@1 b=d@2", "a=c@2 b=d@1", {"a": "a", "b": "b"}),  # both sides state it
+        ("a@1", "b=a@2 c@1", {"a": "b"}),  # a rename with a new address
+    ],
+)
+def test_a_uid_that_is_added_or_lost_pairs_no_entries_crosswise(old, new, expected):
+    assert match(parse(old), parse(new)) == expected

@@ -54,7 +54,8 @@ def renamed_layout(layout: Layout, succession: Succession, followed: frozenset[s
             return has_same_identity(succession, name, now)
         return now is not None and now.rpartition("/")[2] in followed
 
-    successor = succession.devices.get(device)
+    staying = {tag for tag in layout.index if _keeps_its_name(succession, f"{device}/{tag}")}
+    successor = device if staying else succession.devices.get(device)
     if device in new.devices or is_followed(device, successor):
         device = successor or _unused(device, new.devices)
     current = new.devices[device].tags if device in new.devices else {}
@@ -62,7 +63,7 @@ def renamed_layout(layout: Layout, succession: Succession, followed: frozenset[s
     for tag in layout.index:
         name = f"{layout.device}/{tag}"
         now = succession.tags.get(name)
-        if old.tag(name) is None or not (tag in current or is_followed(name, now)):
+        if old.tag(name) is None or tag in staying or not (tag in current or is_followed(name, now)):
             tags.append(tag)
         elif now is not None and now.startswith(f"{device}/"):
             tags.append(now.partition("/")[2])
@@ -72,6 +73,12 @@ def renamed_layout(layout: Layout, succession: Succession, followed: frozenset[s
     if is_same or len(set(tags)) < len(tags):  # duplicates: the outline is not that of this record
         return layout
     return RenamedLayout(layout, device, tags)
+
+
+def _keeps_its_name(succession: Succession, name: str) -> bool:
+    """Return whether a name still has its field point, while its identity has gone to another one."""
+    is_same = succession.is_same_field_point
+    return is_same(name, name) and not is_same(name, succession.tags.get(name, name))
 
 
 def has_same_identity(succession: Succession, name: str, successor: str | None) -> bool:

@@ -75,7 +75,7 @@ history-reads-copies:
   with: [history]
   edits:
     - file: gateway/runtime/core.py
-      old: "self._journal.set_copies(compiled.history_copies)"
+      old: "self._journal.set_copies(self.deliveries.in_journal(compiled.history_copies))"
       new: "pass"
 override-outlasts-its-end:
   with: [operator]

@@ -40,11 +40,14 @@ def test_the_story_in_the_manual_runs():
     assert run(Story.parse(text))[1] == []
 
 
-def test_two_processes_produce_the_same_trace(tmp_path):
+@pytest.mark.parametrize("has_changes", [False, True])
+def test_two_processes_produce_the_same_trace(tmp_path, has_changes):
     steps = "wait 2,cloud goes refuse,disk fill,wait 2,disk free,gateway reload,gateway power_cut".split(",")
     story = Story(
         1, {name: {} for name, part in PARTS.items() if part.share and name != "lever"}, tuple(steps)
     )
+    if has_changes:
+        story = Story.parse((HERE / "stories/changes_rolled_back.yaml").read_text())
     (tmp_path / "story.yaml").write_text(str(story))
     command = [sys.executable, "-m", "tests.simulation.gateway", "--trace", "--shrink=0", "--story"]
     output = subprocess.check_output(
@@ -72,6 +75,27 @@ def test_the_oracle_notices_a_falsified_trace():
     }.items():
         falsified = replace(trace, arrivals=[*others, target._replace(**changes)])
         assert kind in [violation.kind for violation in laws.check(falsified)]
+
+
+def test_the_oracle_notices_a_falsified_trace_of_a_changing_site():
+    site = {name: {} for name in ("pumps", "engineer", "east", "hmi")}
+    steps = ("pumps inhibit 2:sp", "wait 8", "engineer form rename 1 p5", "wait 3", "hmi command")
+    trace, violations = run(Story(0, site, steps))
+    assert violations == []
+    target = next(arrival for arrival in trace.arrivals if arrival.receiver == "east" and arrival.at_s > 3)
+    others = [arrival for arrival in trace.arrivals if arrival is not target]
+    for kind, changes in {
+        "value lost for east": {"is_response": True},
+        "wrong name at east": {"tag": "p3/in_b"},
+        "wrong scale or unit at east": {"unit": "W"},
+        "unselected value at west": {"receiver": "west"},
+        "value of another field point at hmi": {"receiver": "hmi", "tag": "26"},
+    }.items():
+        falsified = replace(trace, arrivals=[*others, target._replace(**changes)])
+        assert kind in [violation.kind for violation in laws.check(falsified)]
+    write = trace.noted("write")[0]
+    trace.notes[trace.notes.index(write)] = write._replace(data=("3:sp", write.data[1]))
+    assert [violation.kind for violation in laws.check(trace)] == ["command of hmi reaches another output"]
 
 
 def test_the_oracle_notices_a_figure_that_continues_past_midnight():

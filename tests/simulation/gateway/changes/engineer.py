@@ -114,7 +114,7 @@ class Engineer(Part):
             for text in (dump(file.data), before):
                 self._machine.configure(text)
                 await self.world.reload()
-            self.edition = self.edition._replace(moved={})
+            self.edition = self.edition._replace(known={})
 
     async def do_try_history(self, keep: str) -> None:
         """Try a shorter history, or `none`, and roll that back. Both need a restart."""
@@ -178,7 +178,8 @@ class Engineer(Part):
         is_valid = edited.names.keys() <= self.trace.site.keys() and all(
             rule.points for rule in edited.rules().values()
         )
-        return operations if is_valid and text != dump(file.data) else [], text
+        is_changed = text != dump(file.data) if verb == "reorder" else edited.data != file.data
+        return operations if is_valid and is_changed else [], text
 
     async def _edit_after(self, end: str, edit: tuple[str, ...]) -> None:
         operations, text = await self._prepare(*edit)
@@ -194,7 +195,7 @@ class Engineer(Part):
         self.world.note(self.name, "rightly rejected")
 
     def _moved(self, file: SiteFile) -> dict[tuple[str, str], str]:
-        expected = self.edition.served | self.edition.moved if self.edition else {}
+        expected = self.edition.known if self.edition else {}
         served = file.served(only_patterns=True)
         return {
             place: expected[place] for place, point in served.items() if expected.get(place, point) != point
@@ -209,8 +210,10 @@ class Engineer(Part):
 
     def _record(self, how: str, from_s: float, applied_s: float) -> None:
         file = SiteFile(self._text())
+        served, moved = file.served(), self._moved(file)
+        known = self.edition.known | served | moved if moved else served
         self.edition = Edition(
-            from_s, applied_s, how, file.points, file.names, file.rules(), file.served(), self._moved(file)
+            from_s, applied_s, how, file.points, file.names, file.rules(), served, moved, known
         )
         self.world.note(self.name, "edition", self.edition)
 

@@ -34,9 +34,8 @@ def values_keep_their_meaning(timeline: Timeline) -> Iterator[Violation]:
         if receiver == "archive":
             (edition,) = editions.during(arrival.at_s, arrival.at_s)
             point = edition.point_at(receiver, arrival.tag)
-            if point != value.tag and value.tag not in editions.holders(
-                edition.points[point].identity, *held
-            ):
+            joined = editions.definitions(point, held[0], arrival.at_s)  # a new `uid` takes the history along
+            if not any(value.tag in editions.holders(tag.identity, *held) for tag in joined):
                 yield Violation("history of another field point", detail)
         elif "/" not in arrival.tag or receiver in {"api", "host"}:
             faults = timeline.faults(receiver, arrival.at_s - 5, arrival.at_s)

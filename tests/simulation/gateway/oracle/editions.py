@@ -35,9 +35,8 @@ class Edition(NamedTuple):
     names: dict[str, str]  # of the uplink or server of each receiver
     rules: dict[str, Rule]  # by a mark that no edit changes
     served: dict[tuple[str, str], str]  # the field point for each receiver and address
-    moved: dict[
-        tuple[str, str], str
-    ]  # addresses that a pattern took, with the field point that clients expect
+    moved: dict[tuple[str, str], str]  # addresses that a pattern took, with their previous field point
+    known: dict[tuple[str, str], str]  # what clients expect; while any has moved, also at unused addresses
 
     def point_at(self, receiver: str, target: str) -> str | None:
         """Return the field point that a receiver means by a name or an address."""
