@@ -27,6 +27,7 @@ class Count(msgspec.Struct, frozen=True, omit_defaults=True):
     basis: str = ""  # as in `StateKey`
     units: tuple[str, ...] = ()  # that of a total, or those of a detector's inputs
     follows: tuple[str, ...] = ()  # totals of the same basis that had no owner when this one began
+    merged: Count | None = None  # this total at the time when it was added to one of `follows`
 
 
 class CounterFile:

@@ -17,23 +17,36 @@ class KeptCounts:
     def __init__(self) -> None:
         self._ownerless: list[Count] = []
         self._displaced: list[Count] = []
+        self._merged: list[Count] = []  # part of another total now, but a rollback may return to them
         self._follows: dict[str, tuple[str, ...]] = {}  # `Count.follows` of the running totals
+        self._merged_parts: dict[str, Count] = {}  # their `Count.merged`
 
     def to_save(self, running: Iterable[Count]) -> list[Count]:
         """Return all records. Of those with one identity, the running one is the last."""
-        follows = self._follows
+        follows, parts = self._follows, self._merged_parts
         return [
             *self._ownerless,
+            *self._merged,
             *self._displaced,
-            *(replace(item, follows=follows[item.tag]) if item.tag in follows else item for item in running),
+            *(
+                replace(item, follows=follows[item.tag], merged=parts.get(item.tag))
+                if item.tag in follows
+                else item
+                for item in running
+            ),
         ]
 
     def attach(self, plan: VirtualPlan, counts: Iterable[Count]) -> list[Count]:
         """Return the records of a plan's tags, and keep the others. `counts` is as from `to_save`."""
         points = {point.key.identity: point for point in plan.points if point.key and point.is_saved}
         attached: dict[str, Count] = {}
-        self._ownerless, self._displaced = [], []
+        self._ownerless, self._displaced, merged = [], [], []
         for count in counts:
+            if count.merged is not None and count.merged.value == count.value:
+                key = points[count.tag].key if count.tag in points else None
+                if key is None or key.basis != count.basis:
+                    merged.append(count)
+                    continue
             if count.tag not in points:
                 if "/" in count.tag:  # other records do not belong to a tag
                     self._ownerless.append(count)
@@ -41,7 +54,19 @@ class KeptCounts:
                 self._displaced.append(count)
             else:
                 attached[count.tag] = count
-        self._ownerless = [count for count in self._ownerless if not _merge(count, attached, points)]
+        interims, self._ownerless = self._ownerless, []
+        for count in interims:
+            if _merge(count, attached, points):
+                merged.append(replace(count, merged=replace(count, follows=(), merged=None)))
+            else:
+                self._ownerless.append(count)
+        known = attached.keys() | self.identities() if merged else set()
+        self._merged = [
+            count for count in merged if count.tag not in points and known.intersection(count.follows)
+        ]
+        self._merged_parts = {
+            tag: count.merged for tag, count in attached.items() if count.merged is not None
+        }
         waiting: dict[str, list[str]] = {}
         for count in self._ownerless:
             waiting.setdefault(count.basis, []).append(count.tag)
@@ -75,11 +100,15 @@ def _merge(interim: Count, attached: dict[str, Count], points: dict[str, Virtual
         return False
     point, count = points[identity], attached[identity]
     before, since, start = saved_value(point, count), saved_value(point, interim), point.start
+    if (added := saved_value(point, interim.merged)) is not None:
+        start = added
     if not (isinstance(before, int | float) and isinstance(since, int | float)):
         return False
     if not isinstance(start, int | float) or not _is_sum(point.shown.expression.tree):
         return False
-    attached[identity] = replace(count_of(point, before + since - start), follows=count.follows)
+    attached[identity] = replace(
+        count_of(point, before + since - start), follows=count.follows, merged=count.merged
+    )
     return True
 
 

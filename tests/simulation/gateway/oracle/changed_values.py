@@ -83,9 +83,14 @@ def _has_own_name(editions: Editions, arrival: Arrival, value: Value) -> bool:
 
 
 def _topics(editions: Editions, mark: str, value: Value) -> set[str]:
-    return {
-        edition.rules[mark].topic for edition in editions.during(value.sent_s[0]) if mark in edition.rules
-    }
+    """Return the topics of a rule. One that replaces it with the same selection corrects its topic."""
+    later = [edition.rules for edition in editions.during(value.sent_s[0])]
+    own = [rules[mark] for rules in later if mark in rules]
+    selections = {(rule.receiver, rule.text) for rule in own}
+    added = [
+        rule for old, new in pairwise(later) if mark not in new for key, rule in new.items() if key not in old
+    ]
+    return {rule.topic for rule in (*own, *added) if (rule.receiver, rule.text) in selections}
 
 
 def _accepted(timeline: Timeline, editions: Editions) -> Iterator[tuple[Value, list[Edition]]]:
