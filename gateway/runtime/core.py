@@ -184,6 +184,7 @@ class Core:
 
         `connect(compiled)` returns the subscriptions of the services.
         """
+        self._follow_clock()  # inner spans must reach their outer spans before the step ends those
         site, layouts = compiled.site, compiled.layouts
         self.deliveries.set_site(site, compiled.journal_layouts)
         self._journal.set_copies(compiled.history_copies)

@@ -111,6 +111,8 @@ class SpanGroup:
         for running in self.running:
             if not plan.over_ns:
                 running.start_span(begins_ns, is_partial=is_partial)
+                if plan.every and isinstance(running, LongRunningTag) and running.spans_until_ns > wall_ns:
+                    running.spans_until_ns = -1  # dated before a step back; it would exclude all new spans
                 if plan.condition is not None and running.quality & LEVEL_MASK:
                     running.before = None  # changes during the outage may not belong to any span
                 continue

@@ -41,6 +41,7 @@ class Network:
         self.slow_latency_s = (0.1, 0.4)
         self.listening: Final[dict[Port, ServerSocket]] = {}
         self.streams: Final[dict[Stream, None]] = {}
+        self.refused: Final[set[Port]] = set()  # the ports that have refused a connection
         self.free_ports: Final = count(40_000)
         self._chance: Final = random.Random(seed)
         self._states: Final[dict[Port, PortState]] = {}
@@ -94,6 +95,7 @@ class Network:
         server = self.listening.get(port)
         is_cut_off = asyncio.get_running_loop().network is not self  # its process has died meanwhile
         if server is None or is_cut_off or self._states.get(port) == "refuse":
+            self.refused.add(port)
             raise OSError(errno.ECONNREFUSED, f"Connect call failed {(host, port)}")
         address = (HOST, next(self.free_ports)) if isinstance(port, int) else ""
         near = Stream(self, asyncio.get_running_loop(), port, address)

@@ -30,6 +30,7 @@ class Follower(RegisterDevice):
         "breaker": {"at": f"co:{BREAKER}", "write": {"at": f"co:{CLOSE}", "off_at": f"co:{TRIP}"}},
         "set_point": {"at": f"hr:{SET_POINT}", "type": "uint16", "write": {}},
     }
+    _was_unscanned = False  # during its last restart
 
     @classmethod
     def episodes(cls, dice: Random, site: Site) -> list[list[str]]:
@@ -52,10 +53,18 @@ class Follower(RegisterDevice):
         self.words[BREAKER] = self.words[SWITCH] = 0
 
     async def do_restart(self) -> None:
+        from_s = self.world.now_s()
+        self.world.machine.network.refused.discard(self.port)
         await self.do_goes("refuse")
         self.words = [0] * len(self.words)
         self._lagging.clear()
         await asyncio.sleep(3)  # a restart that interrupts no scan looks like a local change
+        self._was_unscanned = any(f.part == "disk" and f.to_s >= from_s for f in self.trace.faults)
+
+    def has_restarted_unseen(self) -> bool:
+        """Return whether it lost its set-point while the disk was full, and refused no connection."""
+        is_unseen = self._was_unscanned and self.port not in self.world.machine.network.refused
+        return is_unseen and not self.words[SET_POINT]
 
     def is_settled(self) -> bool:
         return self.words[SET_POINT] == len(self.trace.noted("edge")) and not self.words[BELL]
@@ -109,8 +118,10 @@ class Source(Remote):
 
     async def observe(self) -> None:
         """After the last repair, change the state if a bridge warns: it waits for that to switch again."""
+        follower = self.world.parts["follower"]
+        is_waiting = follower.is_settled() or follower.has_restarted_unseen()
         for sample in self.trace.samples[-1:]:
-            is_repaired = sample.at_s > self.trace.healed_s and self.world.parts["follower"].is_settled()
+            is_repaired = sample.at_s > self.trace.healed_s and is_waiting
             if is_repaired and sample.components["service/bridges"][0] == "degraded":
                 await self.do_flip()
 
