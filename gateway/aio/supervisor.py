@@ -10,6 +10,7 @@ from typing import Any, Final, Self
 from gateway.aio.backoff import Backoff
 from gateway.aio.cancellation import is_cancelling
 from gateway.aio.crashes import CrashLog, SlowStop, current_crash_log
+from gateway.aio.threads import WorkerClosedError
 from gateway.core.errors import InvariantError
 
 _log = logging.getLogger("gateway.supervisor")
@@ -129,6 +130,8 @@ class Supervisor:
             await work
         except InvariantError:
             raise
+        except WorkerClosedError as error:
+            _log.warning("task was interrupted by a stop", extra={"task": name, "reason": str(error)})
         except Exception as error:  # noqa: BLE001 - logged; must not end the other tasks
             self._record(name, error)
             _log.exception("task crashed", extra={"task": name})

@@ -25,6 +25,10 @@ JOBS: Final = Bound(
 )
 
 
+class WorkerClosedError(RuntimeError):
+    """A task has outlived the owner of a worker, as a request can during a stop or a reload."""
+
+
 class _ThreadFuture(Generic[T]):
     """A future for a thread's result that resumes its task in the same event loop iteration in which the
     result arrives.
@@ -105,7 +109,12 @@ class Worker:
         self._is_closed = False
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Run `work()` in the thread and return its result or raise its exception."""
+        """Run `work()` in the thread and return its result or raise its exception.
+
+        Raises `WorkerClosedError` after `close`.
+        """
+        if self._is_closed:
+            raise WorkerClosedError(f"the thread {self._name} has stopped")
         return await _ThreadFuture(self._pool, work)
 
     def submit(

@@ -11,6 +11,7 @@ from urllib.parse import unquote
 import msgspec
 
 from gateway.aio.cancellation import stray_cancellation_as_error
+from gateway.aio.threads import WorkerClosedError
 from gateway.api.handlers import not_allowed, not_served
 from gateway.api.request import ApiError, Listener, Request, Response
 from gateway.api.route import Route, Upload, check_response
@@ -151,6 +152,8 @@ class V1Router:
     def _error(self, error: BaseException, request: Request) -> Response:
         if isinstance(error, ApiError):
             return error.to_v1_response()
+        if isinstance(error, WorkerClosedError):
+            return ApiError(503, "the service stopped during the request").to_v1_response()
         log_fields = {"path": request.path}
         if feature := self.table.feature_of(request.path):
             log_fields["feature"] = feature

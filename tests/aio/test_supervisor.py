@@ -12,6 +12,7 @@ from itertools import pairwise
 import pytest
 
 from gateway.aio.supervisor import Supervisor
+from gateway.aio.threads import Worker
 from gateway.core.errors import InvariantError
 from tests.virtual_time import now_ns, run
 
@@ -212,3 +213,16 @@ def test_work_launched_around_shutdown_is_closed_without_running() -> None:
         assert {inspect.getcoroutinestate(item) for item in (before, during, after)} == {inspect.CORO_CLOSED}
 
     run(main())
+
+
+def test_a_task_that_outlives_its_worker_has_not_crashed(caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        worker = Worker("stopped")
+        async with Supervisor() as supervisor:
+            supervisor.launch("late", worker.run(lambda: None))
+            worker.close()
+            await asyncio.sleep(1)
+            assert not supervisor.crashes
+
+    run(main())
+    assert caplog.messages == ["task was interrupted by a stop"]

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from gateway.aio.threads import Worker
 from gateway.api import http_connection
 from gateway.api.http_connection import CONNECTIONS_MAX
 from gateway.api.management.router import Router
@@ -110,3 +111,24 @@ def test_a_hanging_route_loses_its_slot_and_is_not_cancelled(
             await server.close()
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("listener", [Listener.NETWORK, Listener.API])
+def test_a_request_that_outlives_its_worker_gives_503(
+    listener: Listener, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def handle(_request: Request) -> Response:
+        worker = Worker("stopped")
+        worker.close()
+        return await worker.run(lambda: Response(200, b""))
+
+    async def main() -> Response:
+        routes = [route(handle=handle, served=listener)]
+        if listener is Listener.NETWORK:
+            return await send(make_router(routes), "GET", "/v1/hello")
+        return await Router(routes).respond(
+            Request(caller=Caller(role=Role.VIEWER), method="GET", path="/hello")
+        )
+
+    assert asyncio.run(main()).code == 503
+    assert caplog.messages == []

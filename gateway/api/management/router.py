@@ -11,6 +11,7 @@ import msgspec
 
 from gateway.aio.cancellation import stray_cancellation_as_error
 from gateway.aio.pacing import Pacer
+from gateway.aio.threads import WorkerClosedError
 from gateway.api.request import APPLICATION, VALUES_MAX, ApiError, Caller, Listener, Request, Response
 from gateway.api.route import Fallback, Route, check_response
 from gateway.api.route_table import API, FeatureRoutes, RouteTable
@@ -64,6 +65,8 @@ class Router:
                 return check_response(await cast("Awaitable[Response]", result))
         except ApiError as error:
             return error.to_response()
+        except WorkerClosedError:
+            return ApiError(503, "the service stopped during the request").to_response()
         except InvariantError:
             raise
         except (Exception, SystemExit):  # noqa: BLE001 - the traceback is logged; the console keeps working
