@@ -23,6 +23,7 @@ from gateway.core.point import Point, Value
 from gateway.core.samples import Sample
 from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
 from gateway.pipeline.journal.span_grid import Spans
+from gateway.pipeline.journal.span_order import SpanOrder
 from gateway.pipeline.journal.span_summary import Elided, Run, Summary, is_outage, is_usable, to_number
 
 __all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "is_late"]
@@ -88,6 +89,7 @@ class Track:
         self._functions: Final = _functions(tuple(functions))
         self._carries: Final = any(function.carry for function in self._functions)
         self._continues: Final = continues and self._carries
+        self._order: Final = SpanOrder(spans) if self._carries else None
         self._counted_until: Final = counted_until
         self._last_counted: Sample | None = None
         self._outage = _Outage()
@@ -168,10 +170,14 @@ class Track:
         else:
             # With `missing`, the values in between were dropped and are unknown.
             end_ns = current.time_ns if sample.missing else _end_ns(current, sample)
+            if self._order is not None:
+                self._order.visit(current, end_ns)
             if is_lost:
                 self._interrupt(current, end_ns)
             else:
                 self._hold(self._later, current, end_ns, sample)
+        if self._order is not None:
+            self._order.visit(sample, sample.time_ns)
         self._record(self._later, sample, is_late=False)
         self.held = sample
 
@@ -201,6 +207,8 @@ class Track:
     def hold_until(self, end_ns: int) -> None:
         """End the current value at `end_ns`. The point is unknown from then until the next sample."""
         if self.held is not None and self._outage.end_ns is not None:
+            if self._order is not None:
+                self._order.visit(self.held, end_ns)
             self._interrupt(self.held, end_ns)
         self.held = self._carried = None
 
@@ -263,6 +271,7 @@ class Track:
             good_ns=good_ns,
             states=tuple(self._merge_carried_states(index, summary) if self._carries else summary.states),
             has_nan=summary.number_ns < good_ns and isinstance(summary.held, float),
+            is_out_of_order=self._order is not None and index in self._order.out_of_order,
         )
 
     def _merge_carried_states(self, index: int, summary: Summary) -> list[State]:

@@ -251,7 +251,7 @@ def _function_results(functions: Sequence[FunctionCall], row: Bucket) -> dict[st
 def _quality(functions: Sequence[FunctionCall], row: Bucket) -> str:
     if not (row.good_ns or row.count):
         return describe(BAD)
-    is_partial = row.good < 1 or row.has_nan
+    is_partial = row.good < 1 or row.has_nan or row.is_out_of_order
     if functions and not is_partial:
         states = zip(functions, row.states, strict=False)
         is_partial = any(is_doubtful(FUNCTIONS[call.name], state) for call, state in states)
