@@ -57,6 +57,11 @@ class AlarmEvents:
         """Whether any changes are queued for `flush`."""
         return bool(self._waiting)
 
+    @property
+    def can_wait(self) -> bool:
+        """Whether the queue is short enough to postpone `flush` without the risk of dropping changes."""
+        return len(self._waiting) < WAITING_MAX // 10
+
     def flush(self) -> None:
         """Append the queued changes to the journal, which sends them without waiting for the disk.
 

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from gateway.core.alarms import AlarmPriority, AlarmState
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.marker_files import MarkerFiles
 from gateway.disk.state_directory import UNSAVED_ALARMS
 from gateway.features.alarms.reported import SavedFault
 from gateway.features.alarms.storage import SavedAlarms
@@ -29,16 +30,12 @@ class RunMarks:
     """A mark for a run that publishes alarms, and one for each unsaved fault. Methods block."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
-        self._filesystem: Final = filesystem
-        self._directory: Final = state / UNSAVED_ALARMS
+        self._files: Final = MarkerFiles(filesystem, state / UNSAVED_ALARMS)
         self._is_failing = False
-        self._names: frozenset[str] = frozenset()
         self.was_interrupted = False  # an earlier run ended without a final save
         try:
-            self._names = frozenset(filesystem.listdir(self._directory))
-            self.was_interrupted = bool(self._names)
-        except FileNotFoundError:
-            pass
+            self._files.load()
+            self.was_interrupted = bool(self._files.names)
         except OSError as error:
             self.was_interrupted = True
             self._log_once(error)
@@ -47,7 +44,7 @@ class RunMarks:
         """Return the saved list with the sequence number and the faults of the marks."""
         sequence, faults = saved.sequence, list(saved.faults)
         states = {state.name: state for state in saved.alarms}
-        for name in sorted(self._names):
+        for name in sorted(self._files.names):
             match [unquote(field) for field in name.split(",")]:
                 case ["run", first] if first.isdecimal():
                     sequence = max(sequence, int(first))
@@ -79,37 +76,31 @@ class RunMarks:
 
     def add(self, first_sequence: int, unsaved: SavedAlarms) -> None:
         """Mark further faults, and keep the existing marks."""
-        self._replace(set(self._names), first_sequence, unsaved)
+        self._replace(set(self._files.names), first_sequence, unsaved)
 
     def _replace(self, names: set[str], first_sequence: int | None, unsaved: SavedAlarms | None) -> None:
         names |= set() if first_sequence is None else {f"run,{first_sequence}"}
         if unsaved is not None:
             names.update(name for name in _fault_names(unsaved) if len(name) <= _NAME_BYTES)
-        if names == self._names:
-            return
-        filesystem, directory = self._filesystem, self._directory
         try:
-            filesystem.make_directory(directory)
-            present = set(filesystem.listdir(directory))
-            for name in sorted(names - present, reverse=True):
-                filesystem.create(directory / name).close()
-            filesystem.sync_directory(directory)
-            for name in sorted(present - names):
-                filesystem.unlink(directory / name)
-            if present - names:
-                filesystem.sync_directory(directory)
+            self._files.replace(names)
         except OSError as error:
             self._log_once(error)
         else:
-            self._names, self._is_failing = frozenset(names), False
+            self._is_failing = False
 
     def _log_once(self, error: OSError) -> None:
         if not self._is_failing:
             self._is_failing = True
             _log.warning(
                 "cannot track unsaved alarms: after a crash, receivers may keep an outdated state",
-                extra={"directory": str(self._directory), "reason": str(error)},
+                extra={"directory": str(self._files.directory), "reason": str(error)},
             )
+
+
+def can_mark(unsaved: SavedAlarms) -> bool:
+    """Return whether each active fault fits in a file name."""
+    return all(len(name) <= _NAME_BYTES for name in _fault_names(unsaved))
 
 
 def _fault_names(saved: SavedAlarms) -> Iterable[str]:

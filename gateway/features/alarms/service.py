@@ -38,7 +38,7 @@ from gateway.features.alarms.register import AlarmRegister
 from gateway.features.alarms.removal import listed_as
 from gateway.features.alarms.reported import FAULTS_MAX, ReportedFaults
 from gateway.features.alarms.restatement import Restatement
-from gateway.features.alarms.run_marks import RunMarks
+from gateway.features.alarms.run_marks import RunMarks, can_mark
 from gateway.features.alarms.search import AlarmSearch
 from gateway.features.alarms.storage import AlarmStorage, SavedAlarms
 from gateway.features.alarms.views import AlarmViews
@@ -50,7 +50,8 @@ _log = logging.getLogger("gateway.alarms")
 SAVE_NS_MIN: Final = 1_000_000_000  # minimum interval between saves of process-driven changes
 SAVE_NS_PER_BYTE: Final = 10_000  # a long list is saved less often: at most 100 kB per second
 _UNSAVED_CHANGES: Final = 1_000_000  # sequence numbers that a run may have used after its last save
-_MARKS_PER_SAVE: Final = 100  # each is a file; further faults of a burst wait for the save
+_MARKS_PER_SAVE: Final = 100  # each is a file; a larger burst of new faults saves the list instead
+_MARK_WAIT_S: Final = 0.5  # longest time for which publishing waits for a mark
 FAULTS: Final = Bound(
     noun="alarm_reported",
     unit="faults",
@@ -112,6 +113,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._is_saved = True
         self._marked: set[str] = set()  # faults that were raised since the last save
         self._to_mark: list[AlarmState] = []
+        self._mark_wait: asyncio.TimerHandle | None = None  # set while publishing waits for marks
         self._save_ns = 0  # earliest time for the next save
 
     def _read(self) -> SavedAlarms:
@@ -148,7 +150,7 @@ class AlarmService(FlowService[AlarmPlan]):
         if saved is not None:
             self._register.flood.restore(saved.flood, now.wall_ns - now.monotonic_ns, now.monotonic_ns)
             self._record_removed(saved.alarms, now)
-            names = (spec.name for spec in section.specs())
+            names = [fault.name for fault in saved.faults] + [spec.name for spec in section.specs()]
             self._restatement.names = tuple(names) if self._marks.was_interrupted else saved.to_restate
         previous, self._layouts = self._layouts, {}
         for planned in section.layouts:
@@ -217,7 +219,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._timer.cancel()
         self._layouts = {}
         self._watch_values()
-        self._events.flush()
+        self._end_mark_wait()
         self._is_stopped = True
         self._is_saved &= not self._restatement.names and self._events.layout is None
         await self._save()
@@ -287,13 +289,20 @@ class AlarmService(FlowService[AlarmPlan]):
 
     def _flush(self) -> None:
         self._is_flushing = False
+        if self._mark_wait is None or not self._events.can_wait:
+            self._events.flush()
+
+    def _end_mark_wait(self) -> None:
+        if self._mark_wait is not None:
+            self._mark_wait.cancel()
+            self._mark_wait = None
         self._events.flush()
 
     def _on_change(self, state: AlarmState, before: AlarmState) -> None:
         self._is_saved = False
         self._events.add(state, before)
         if state.is_active and not before.is_active:
-            self._mark_soon(state)
+            self._mark_soon(state, is_new=not listed_as(before))
         if self._register.find(state.name) is None:
             self._history.add(state, removed_while=listed_as(before))
         elif state.is_active is not before.is_active:
@@ -339,15 +348,16 @@ class AlarmService(FlowService[AlarmPlan]):
             if self._events.layout is not None and not self._is_stopped:
                 await self._run_in_thread(partial(self._marks.write, self._first_sequence, self._to_save()))
 
-    def _mark_soon(self, state: AlarmState) -> None:
-        """Mark a new fault at once: the next run can clear it at receivers only if it knows the name."""
+    def _mark_soon(self, state: AlarmState, *, is_new: bool) -> None:
+        """Mark a fault before it is published: the next run can clear it only if it knows the name."""
         alarm = self._register.find(state.name)
         if self._events.layout is None or alarm is None or alarm.spec.check is not None:
             return
-        if state.name not in self._marked and len(self._marked) < _MARKS_PER_SAVE:
+        if state.name not in self._marked and (is_new or len(self._marked) < _MARKS_PER_SAVE):
             self._marked.add(state.name)
             self._to_mark.append(state)
             if len(self._to_mark) == 1:
+                self._mark_wait = self._mark_wait or self._loop.call_later(_MARK_WAIT_S, self._end_mark_wait)
                 self._launch("mark unsaved alarms", self._mark_faults())
 
     async def _mark_faults(self) -> None:
@@ -355,7 +365,12 @@ class AlarmService(FlowService[AlarmPlan]):
             states, self._to_mark = tuple(self._to_mark), []
             if not self._is_saved and not self._is_stopped:
                 unsaved = SavedAlarms(self._register.last, states, self._reported.to_saved())
-                await self._run_in_thread(partial(self._marks.add, self._first_sequence, unsaved))
+                if max(len(self._marked), len(states)) <= _MARKS_PER_SAVE and can_mark(unsaved):
+                    await self._run_in_thread(partial(self._marks.add, self._first_sequence, unsaved))
+                else:
+                    await self._save_locked()
+        if not self._to_mark and not self._is_stopped:
+            self._end_mark_wait()
 
     def _write(self, saved: SavedAlarms, *, is_publishing: bool) -> int:
         """Save the list and update the marks. Blocks."""
@@ -369,30 +384,28 @@ class AlarmService(FlowService[AlarmPlan]):
 
     async def _save(self) -> None:
         async with self._requests.write_lock:
-            if self._is_saved:
-                return
-            self._is_saved = True  # later changes are included in the next save
-            self._marked.clear()
-            saved, size = self._to_save(), [0]
-            # Changes that a blocked journal has not written are lost at a stop.
-            is_publishing = self._events.layout is not None and (
-                not self._is_stopped or self._hub.is_blocked()
-            )
-            try:
-                await self._run_in_thread(
-                    lambda: size.append(self._write(saved, is_publishing=is_publishing))
+            if not self._is_saved:
+                await self._save_locked()
+
+    async def _save_locked(self) -> None:
+        self._is_saved = True  # later changes are included in the next save
+        self._marked.clear()
+        saved, size = self._to_save(), [0]
+        # Changes that a blocked journal has not written are lost at a stop.
+        is_publishing = self._events.layout is not None and (not self._is_stopped or self._hub.is_blocked())
+        try:
+            await self._run_in_thread(lambda: size.append(self._write(saved, is_publishing=is_publishing)))
+            self._storage_error = ""
+        except StorageError as error:
+            self._is_saved = False
+            if not self._storage_error:
+                _log.error(
+                    "cannot save the alarm list: it will not survive a restart",
+                    extra={"reason": str(error)},
                 )
-                self._storage_error = ""
-            except StorageError as error:
-                self._is_saved = False
-                if not self._storage_error:
-                    _log.error(
-                        "cannot save the alarm list: it will not survive a restart",
-                        extra={"reason": str(error)},
-                    )
-                self._storage_error = f"cannot save the alarm list: {error}"
-            pause_ns = max(SAVE_NS_MIN, size[-1] * SAVE_NS_PER_BYTE)
-            self._save_ns = self._clock.monotonic_ns() + pause_ns
+            self._storage_error = f"cannot save the alarm list: {error}"
+        pause_ns = max(SAVE_NS_MIN, size[-1] * SAVE_NS_PER_BYTE)
+        self._save_ns = self._clock.monotonic_ns() + pause_ns
 
     # The `Alarms` interface
 

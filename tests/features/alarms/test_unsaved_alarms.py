@@ -30,6 +30,12 @@ alarms: {publish: [{uplink: cloud, topic: alarm}]}
 """
 
 
+def site_with_faults(tmp_path: Path):
+    site = compile_config(tmp_path)
+    site.plans = {"alarms": replace(site.plan(AlarmPlan), fault_devices=frozenset({"tank"}))}
+    return site
+
+
 async def states(rig: AlarmRig, name: str = HIGH) -> list[str]:
     return [event["state"] for event in await rig.sent() if event["name"] == name]
 
@@ -66,8 +72,7 @@ def test_after_a_crash_each_state_is_published_once_it_is_known(
 
 
 def test_a_fault_that_is_raised_just_before_a_crash_clears_afterwards(tmp_path: Path) -> None:
-    site = compile_config(tmp_path)
-    site.plans = {"alarms": replace(site.plan(AlarmPlan), fault_devices=frozenset({"tank"}))}
+    site = site_with_faults(tmp_path)
 
     async def main() -> None:
         rig = await AlarmRig(FaultyFileSystem()).start(site)
@@ -133,5 +138,65 @@ def test_the_alarm_about_a_full_disk_is_published_and_clears_after_a_power_cut(t
             assert max(received)[1] == "cleared"
         finally:
             await machine.stop()
+
+    run(main())
+
+
+class SlowDiskRig(AlarmRig):
+    """Each write starts after `delay_s`."""
+
+    delay_s = 0.0
+
+    async def _run(self, work) -> None:
+        await asyncio.sleep(self.delay_s)
+        work()
+
+
+@pytest.mark.parametrize("codes", [["leak"], ["ü" * 80], [f"f{number}" for number in range(150)]])
+def test_a_crash_at_the_moment_of_publishing_leaves_no_fault_active(tmp_path: Path, codes: list[str]) -> None:
+    site = site_with_faults(tmp_path)
+
+    async def main() -> None:
+        rig = await SlowDiskRig(FaultyFileSystem()).start(site)
+        rig.delay_s = 0.1
+        rig.service.report("tank", [Fault(code=code, text="Leak") for code in codes])
+        for _ in range(30):
+            await asyncio.sleep(0.01)
+            if await rig.sent():
+                break
+        assert await states(rig, f"tank:{codes[-1]}") == ["active"]
+        rig = await AlarmRig(rig.disk.after_crash(0)).start(site)
+        rig.service.report("tank", [])
+        assert [await states(rig, f"tank:{code}") for code in codes] == [["cleared"]] * len(codes)
+
+    run(main())
+
+
+def test_a_stalled_disk_delays_a_fault_for_half_a_second(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = await SlowDiskRig(FaultyFileSystem()).start(site_with_faults(tmp_path))
+        rig.delay_s = 3600
+        rig.service.report("tank", [Fault(code="leak", text="Leak")])
+        await asyncio.sleep(0.51)
+        assert await states(rig, "tank:leak") == ["active"]
+
+    run(main())
+
+
+@pytest.mark.parametrize("state", ["active", "cleared"])
+def test_a_saved_fault_is_published_again_after_a_crash(tmp_path: Path, state: str) -> None:
+    """The crash may have lost the message, although the list was saved."""
+    site, leak = site_with_faults(tmp_path), [Fault(code="leak", text="Leak")]
+    faults = leak if state == "active" else []
+
+    async def main() -> None:
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
+        rig.service.report("tank", leak)
+        rig.service.report("tank", faults)
+        await rig.seconds(3)
+        rig = await AlarmRig(rig.disk.after_crash(0)).start(site)
+        rig.service.report("tank", faults)
+        await rig.seconds(3)
+        assert await states(rig, "tank:leak") == [state]
 
     run(main())
