@@ -11,6 +11,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
+from copy import copy
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -22,7 +23,7 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
-from gateway.pipeline.delivery.rejected_changes import Changes, Contents, RejectedBuffer, SavedTopic
+from gateway.pipeline.delivery.rejected_changes import Changes, Contents, Read, RejectedBuffer, SavedTopic
 from gateway.pipeline.delivery.rejected_counts import RejectedCounts
 from gateway.pipeline.delivery.rejected_queue import RetryQueue
 from gateway.pipeline.delivery.rejected_topics import RejectedTopic
@@ -355,14 +356,17 @@ class RejectedMessages:
             state = RejectedTopic(
                 topic.topic, topic.reason, topic.since_ns, topic.is_held, topic.is_disruptive
             )
-            self.topics.setdefault(topic.topic, state)
+            self.topics.setdefault(topic.topic, state).is_cached = False
         return file
 
     async def _transact(self, *, is_reading: bool, adopted: Sequence[RejectedMessage] = ()) -> None:
-        self._file = self._file or await self._open()
+        try:
+            self._file = self._file or await self._open()
+        except StorageError:
+            await self._read_without_saving(self._due_reads() if is_reading else [])
+            raise
         now_ns = self._clock.monotonic_ns()
-        capacity = READY_MAX - len(self.ready) if is_reading and not self.is_orphaned else 0
-        reads = self._retries.schedule.reads(list(self.topics.values()), now_ns, capacity)
+        reads = self._due_reads() if is_reading else []
         is_time_due = now_ns >= self._time_due_ns
         pending = self._unsaved or self._delivered or self._postponed or self._retries.changed
         if is_reading and not (reads or pending or is_time_due or self.contents.is_trimming):
@@ -386,6 +390,9 @@ class RejectedMessages:
             self.contents = await self._call(partial(self._file.apply, changes))
         except StorageError:
             self._retries.changed.update(topic.topic for topic in changes.topics)
+            await self._read_without_saving(
+                [read for read in reads if read.is_probe or self.topics[read.topic].is_open]
+            )
             raise
         if self._file.replacements != self._replacements:
             self._replacements = self._file.replacements
@@ -403,6 +410,27 @@ class RejectedMessages:
                 self._retries.add_read(read, messages, (new for new, _ in self._unsaved), is_all=is_all)
         self.contents.messages.clear()
         self._retries.update_topics(self.contents.topics, {new.topic for new, _ in self._unsaved})
+        self._wake()
+
+    def _due_reads(self) -> list[Read]:
+        capacity = 0 if self.is_orphaned else READY_MAX - len(self.ready)
+        return self._retries.schedule.reads(list(self.topics.values()), self._clock.monotonic_ns(), capacity)
+
+    async def _read_without_saving(self, reads: Sequence[Read]) -> None:
+        """Retry although the file cannot be written. Otherwise a held topic would keep an outdated value."""
+        if not reads or len(self._delivered) >= UNSAVED_MAX:
+            return
+        closings = [self.topics[read.topic].closings for read in reads]
+        skipped = self._retries.loaded | {message.id for message in self._delivered}
+        results: list[tuple[list[RejectedMessage], bool]] = [([], True) for _ in reads]
+        if self._file is not None:
+            results = await self._call(partial(self._file.read, reads, skipped))
+        for read, closing, (messages, is_all) in zip(reads, closings, results, strict=True):
+            unsaved = [new for new, _ in self._unsaved if new.topic == read.topic and new.id not in skipped]
+            if read.is_probe and not messages:
+                messages.extend(map(copy, unsaved[:1]))
+            if self.topics[read.topic].closings == closing:
+                self._retries.add_read(read, messages, unsaved, is_all=is_all)
         self._wake()
 
     def _on_committed(self, changes: Changes, saved_count: int) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import glob
 import logging
 import sqlite3
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
@@ -170,6 +170,12 @@ class RejectedFile:
         """Return some of the `limit` oldest messages of a topic."""
         read = Read(topic, min(limit, ROWS_PER_TRANSACTION))
         return self._transact(lambda database: _read(database, read, ())[0])
+
+    def read(
+        self, reads: Sequence[Read], skipped: Collection[int]
+    ) -> list[tuple[list[RejectedMessage], bool]]:
+        """Return `Contents.messages` as `apply` does, without writing."""
+        return self._transact(lambda database: [_read(database, read, skipped) for read in reads])
 
     def delete_damaged(self) -> None:
         """Delete the damaged files."""
