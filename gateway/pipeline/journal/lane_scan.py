@@ -243,6 +243,8 @@ class LaneScan:
         key = int.from_bytes(layout_id, "little")
         for entry in definitions_at(file, segment_index.layouts, key, before=before, salt=segment.salt):
             self._define(entry)
+            if layout_id in self._picks:
+                return
 
     def _define(self, entry: Entry) -> None:
         try:

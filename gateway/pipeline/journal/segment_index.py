@@ -375,7 +375,8 @@ def definitions_at(
 ) -> Iterator[Entry]:
     """Yield the valid definitions at or near the indexed offsets of `key`, including its own.
 
-    Only definitions located before the offset `before` are yielded. Raises `OSError`.
+    Only definitions located before the offset `before` are yielded. Stop once the wanted one is found.
+    Raises `OSError`.
     """
     for indexed_key, offset in offsets:
         if indexed_key != key or offset >= before:
@@ -383,7 +384,7 @@ def definitions_at(
         entry = entry_at(file, offset, salt)
         if entry is not None and entry.type != record.BLOCK and not entry.stream:
             yield entry
-        elif entry is not None:  # compressed block, or the offset is approximate
+        if entry is not None:  # an approximate offset can also lead to another control record
             yield from _control_records(file, offset, min(before, offset + _DEFINITION_SEARCH_BYTES), salt)
 
 
