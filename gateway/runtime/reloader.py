@@ -123,6 +123,8 @@ class Reloader:
                 _log.error("new configuration rejected, the previous one stays active", extra={"fault": line})
             return
         site = compiled.site
+        if self._is_stopping():
+            await asyncio.Event().wait()  # nothing may be started now; the shutdown cancels this task
         has_new_files = compiled.files != self._active.compiled.files
         is_same = site.version == self._active.site.version and not has_new_files
         if is_same and have_same_uplinks(compiled.uplinks, self._active.compiled.uplinks):
@@ -162,5 +164,6 @@ class Reloader:
 
     async def _handle_unchanged(self) -> None:
         self._status.refused = ()
-        await self._services.retry_failed(self._active.compiled)
+        if not self._is_stopping():  # a stopped service looks like one that has failed to start
+            await self._services.retry_failed(self._active.compiled)
         _log.info("configuration unchanged", extra={"version": self._active.site.version})
