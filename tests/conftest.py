@@ -25,6 +25,7 @@ pytest_plugins = [
     "tests.harness.connections",
     "tests.harness.hangs",
     "tests.harness.peer_count",
+    "tests.harness.port_shares",
     "tests.harness.process_state",
     "tests.harness.reporting",
     "tests.harness.scheduling",

@@ -24,13 +24,19 @@ from tests.timeouts import slowness
 pytestmark = pytest.mark.interop
 
 
-def test_command_commits_or_rolls_back(plant: Plant, make_gateway: Any, tmp_path: Path) -> None:  # noqa: F811
+def test_command_commits_or_rolls_back(
+    plant: Plant,  # noqa: F811
+    make_gateway: Any,  # noqa: F811
+    tmp_path: Path,
+    request: pytest.FixtureRequest,
+) -> None:
     require("paho")
     with mosquitto(tmp_path) as broker:
         config = site({"press": plant}, broker.port, scan={"fast": "200ms"})
         config["http"] = {"listen": f"127.0.0.1:{free_port()}"}
         config["sync"] = [{"configuration": True, "uplink": "broker", "topic": "configuration"}]
         cloud = PahoListener(broker.port, "configuration", name="cloud")
+        request.addfinalizer(cloud.close)
         gateway = make_gateway(config)
         file = gateway.config_dir / "gateway.yaml"
         gateway.start()

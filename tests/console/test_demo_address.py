@@ -15,6 +15,13 @@ from tests.system.waiting import ROOT, until
 from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
+# Two demos that start together would both find the default ports free.
+ON_FREE_PORTS = """
+from gateway.cli.main import main
+from gateway.features.demo import ports
+ports._is_free = lambda port: False
+main()
+"""
 SET = """async (value) => {
   const headers = { "X-CSRF-Token": document.body.dataset.csrf, "Content-Type": "application/json" };
   const command = { method: "POST", headers, body: JSON.stringify({ value }) };
@@ -27,7 +34,7 @@ def test_demo_url_opens_plant_and_allows_writing_set_point(chromium: Any, tmp_pa
     log = tmp_path / "log"
     with log.open("wb") as out:
         demo = subprocess.Popen(
-            [sys.executable, "-m", "gateway.cli.main", "demo", "--for", "1h"],
+            [sys.executable, "-c", ON_FREE_PORTS, "demo", "--for", "1h"],
             cwd=ROOT, env={**os.environ, "TMPDIR": str(tmp_path)}, stdout=out, stderr=out,
         )  # fmt: skip
     try:

@@ -38,12 +38,13 @@ def config(plant: Plant, port: int, **alarm: Any) -> dict[str, Any]:
 
 
 def test_alarms_survive_kill_device_loss_and_reload(
-    tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
+    tmp_path: Path, request: pytest.FixtureRequest, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     plant.setpoints[1, 100] = 50
     with mosquitto(tmp_path) as broker:
         pager = PahoListener(broker.port, "alarms/#", name="pager")
+        request.addfinalizer(pager.close)
         gateway = make_gateway(config(plant, broker.port))
 
         def run_alarms(*args: str) -> str:
@@ -91,17 +92,18 @@ def test_alarms_survive_kill_device_loss_and_reload(
 
 
 def test_alarms_can_be_acknowledged_over_mqtt(
-    tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
+    tmp_path: Path, request: pytest.FixtureRequest, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     plant.setpoints[1, 100] = 50
     with mosquitto(tmp_path) as broker:
         operator = PahoListener(broker.port, "alarms/#", "people/+/done", "board/+", name="people")
+        request.addfinalizer(operator.close)
         gateway = make_gateway(config(plant, broker.port))
         gateway.start()
         gateway.await_connected()
 
-        def request(identity: str, **fields: Any) -> Any:
+        def send_request(identity: str, **fields: Any) -> Any:
             operator.publish("people/gw/do", {"id": identity, "name": "d1/sp:high", **fields})
             return operator.wait_for(
                 lambda received: received.json.get("id") == identity, f"an answer to {identity}"
@@ -123,11 +125,11 @@ def test_alarms_can_be_acknowledged_over_mqtt(
             lambda received: received.topic == "board/gw", "a message for the board"
         ).json
         assert message["alarms"][0]["alarm"]["name"] == "d1/sp:high"
-        assert "has become active again" in request("a", do="acknowledge", sequence=first)["error"]
-        done = request("b", do="acknowledge", sequence=second, by="anna", why="seen")
+        assert "has become active again" in send_request("a", do="acknowledge", sequence=first)["error"]
+        done = send_request("b", do="acknowledge", sequence=second, by="anna", why="seen")
         assert [entry["state"] for entry in done["alarms"]] == ["acknowledged"]
         assert gateway.audit("alarms")[-1]["by"] == "anna (uplink:broker)"
-        assert "expected one of acknowledge" in request("c", do="destroy")["error"]
+        assert "expected one of acknowledge" in send_request("c", do="destroy")["error"]
         operator.publish("people/gw/do", "no object")
         operator.wait_for(
             lambda received: "found another JSON type" in received.json.get("error", ""), "a refusal"
@@ -135,7 +137,7 @@ def test_alarms_can_be_acknowledged_over_mqtt(
 
 
 def test_no_alarm_change_is_lost_during_broker_outage(
-    tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
+    tmp_path: Path, request: pytest.FixtureRequest, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     plant.setpoints[1, 100] = 50
@@ -156,6 +158,7 @@ def test_no_alarm_change_is_lost_during_broker_outage(
     (tmp_path / "again").mkdir()
     with mosquitto(tmp_path / "again") as broker:
         pager = PahoListener(broker.port, "alarms/#", name="pager")
+        request.addfinalizer(pager.close)
         gateway.configure(config(plant, broker.port))
         gateway.start()
         until(lambda: len({received.json["sequence"] for received in pager.heard}) >= 6, "each change")

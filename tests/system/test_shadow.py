@@ -31,7 +31,7 @@ def config(plant: Plant, port: int, **rule: Any) -> dict[str, Any]:
 
 
 def test_desired_value_is_written_and_reported(
-    tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
+    tmp_path: Path, request: pytest.FixtureRequest, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     plant.setpoints[1, 100] = 50
@@ -40,6 +40,7 @@ def test_desired_value_is_written_and_reported(
         gateway.start()
         gateway.await_connected()
         cloud = Cloud(broker)
+        request.addfinalizer(cloud.line.close)
         until(lambda: cloud.talk().reported == {"sp": 50}, "what the device shows")
         cloud.shadow.want({"sp": 80})
         until(lambda: cloud.talk().reported == {"sp": 80}, "the new value")
@@ -49,7 +50,7 @@ def test_desired_value_is_written_and_reported(
 
 
 def test_stale_desired_value_requires_confirmation(
-    tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
+    tmp_path: Path, request: pytest.FixtureRequest, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     """The cloud's change is the latest, but was made long before the gateway received it."""
     require("paho")
@@ -58,6 +59,7 @@ def test_stale_desired_value_requires_confirmation(
         gateway = make_gateway(config(plant, broker.port, within="1s"))
         gateway.start()
         cloud = Cloud(broker)
+        request.addfinalizer(cloud.line.close)
         until(lambda: cloud.talk().reported == {"sp": 50}, "what the device shows")
         gateway.stop()
         cloud.shadow.want({"sp": 80})
@@ -84,7 +86,7 @@ def test_stale_desired_value_requires_confirmation(
 
 
 def test_local_command_updates_the_desired_value(
-    tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
+    tmp_path: Path, request: pytest.FixtureRequest, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     plant.setpoints[1, 100] = 50
@@ -93,6 +95,7 @@ def test_local_command_updates_the_desired_value(
         gateway.start()
         gateway.await_connected()
         cloud = Cloud(broker)
+        request.addfinalizer(cloud.line.close)
         until(lambda: cloud.talk().reported == {"sp": 50}, "what the device shows")
         cloud.line.publish("plant/d1/sp/set", 70)
         until(lambda: cloud.talk().desired == {"sp": 70}, "a command changes what is wanted")
@@ -107,7 +110,7 @@ def test_local_command_updates_the_desired_value(
 
 
 def test_documents_are_files_on_the_gateway(
-    tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
+    tmp_path: Path, request: pytest.FixtureRequest, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     with mosquitto(tmp_path) as broker:
@@ -117,6 +120,7 @@ def test_documents_are_files_on_the_gateway(
         gateway.start()
         gateway.await_connected()
         cloud = Cloud(broker)
+        request.addfinalizer(cloud.line.close)
         cloud.shadow.want({"steel": {"speed": 3}}, "documents")
         steel = gateway.state / "shared" / "recipes" / "steel.json"
         until(lambda: cloud.talk() and steel.exists(), "the file")
@@ -128,7 +132,7 @@ def test_documents_are_files_on_the_gateway(
 
 
 def test_shadow_converges_after_broker_loses_its_state(
-    tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
+    tmp_path: Path, request: pytest.FixtureRequest, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     """The messages that the broker held for both sides are lost."""
     require("paho")
@@ -137,6 +141,7 @@ def test_shadow_converges_after_broker_loses_its_state(
         gateway = make_gateway(config(plant, broker.port, within="10m"))
         gateway.start()
         cloud = Cloud(broker)
+        request.addfinalizer(cloud.line.close)
         until(lambda: cloud.talk().reported == {"sp": 50}, "what the device shows")
         broker.kill()
         plant.setpoints[1, 100] = 60
