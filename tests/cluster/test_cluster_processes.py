@@ -96,7 +96,8 @@ def test_leader_with_a_full_disk_steps_down_and_later_catches_up(
         until(lambda: members.leader() != 1, "another member leads")
         users.await_progress(within_s=RECOVERY_S)
         (small_disk / "ballast").unlink()
-        until(lambda: applied_index(members, 1) >= applied_index(members, 2) > 0, "member 1 caught up")
+        # Member 2 is queried first, because the clients keep writing between the two queries.
+        until(lambda: 0 < applied_index(members, 2) <= applied_index(members, 1), "member 1 caught up")
         users.end()
         assert not users.faults, users.faults
     finally:

@@ -92,6 +92,7 @@ def test_every_member_has_the_complete_old_or_new_file(members: Members, tmp_pat
     gateways[1].running.send_signal(signal.SIGKILL)
     assert putting.wait(scaled_timeout(60))
     gateways[1].running.wait()
+    members.leader()  # member 1 may have been the leader
     either = {hashlib.sha256(data).hexdigest() for data in (first, second)}
     assert stored_digest(gateways[2]) in either
     members.launch(1)

@@ -42,7 +42,7 @@ def test_a_pending_restart_leads_to_the_button(open_page: Callable[..., Any], co
     page.click("#restart")
     page.wait_for_selector("#result:has-text('restarting')")
     page.wait_for_selector("#restart-pending", state="detached")
-    assert console.gateway.log.count("gateway runs") == 2
+    until(lambda: console.gateway.log.count("gateway runs") == 2, "the end of the second start")
 
 
 def test_apply_announces_the_restart(open_page: Callable[..., Any], console: Console) -> None:

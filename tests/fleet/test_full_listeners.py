@@ -58,4 +58,4 @@ def test_agent_reports_a_full_listener(tmp_path: Path) -> None:
             lambda: "share: the listener is or was recently full" in str(gateway.send_request().warnings(0)),
             "the agent reports it",
         )
-        assert "listener is full" in gateway.log
+        until(lambda: "listener is full" in gateway.log, "the warning in the log")

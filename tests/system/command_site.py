@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from typing import Any
 
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
@@ -35,7 +36,7 @@ def site(plant: Plant, port: int, **link: Any) -> dict[str, Any]:
                     "reconnect": {"min": "50ms", "max": "200ms"}, **link},
         },
         "scan": {"fast": "200ms"},
-        "devices": {"d1": {"link": "plc", "unit": 1, "tags": {**counting_tags("fast"), **WRITABLE}}},
+        "devices": {"d1": {"link": "plc", "unit": 1, "tags": counting_tags("fast") | deepcopy(WRITABLE)}},
         "uplinks": {
             "broker": {"kind": "mqtt", "url": f"mqtt://127.0.0.1:{port}",
                        "backoff": {"min": "20ms", "max": "100ms"}},
@@ -44,9 +45,9 @@ def site(plant: Plant, port: int, **link: Any) -> dict[str, Any]:
         "commands": [
             {**rule, "reply": "plant/{device}/{tag}/ack"},
             {**rule, "topic": "strict/{device}/{tag}/set", "reply": "strict/{device}/{tag}/ack",
-             "rule": {"ttl": "2s", "age_proof": "live_delivery"}},
+             "rule": {"ttl": "30s", "age_proof": "live_delivery"}},
             {**rule, "topic": "stricter/{device}/{tag}/set", "reply": "stricter/{device}/{tag}/ack",
-             "rule": {"ttl": "2s"}},
+             "rule": {"ttl": "30s"}},
         ],
     }  # fmt: skip
 

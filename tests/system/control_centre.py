@@ -34,7 +34,8 @@ class Peer104:
     def _listen(self) -> None:
         assert self._process.stdout is not None
         for line in self._process.stdout:
-            self.said.append(json.loads(line))
+            if line.endswith(b"\n"):  # the kill may truncate the last line
+                self.said.append(json.loads(line))
 
     def send_command(self, command: str) -> None:
         """Send a command."""
@@ -46,10 +47,10 @@ class Peer104:
         """Kill the process."""
         self._process.kill()
         self._process.wait()
+        self._listening.join(scaled_timeout(5))  # it would raise if its pipe were closed between two lines
         for pipe in (self._process.stdin, self._process.stdout):
             if pipe is not None:
                 pipe.close()
-        self._listening.join(scaled_timeout(5))
 
 
 class StationOf104(Peer104):

@@ -238,7 +238,7 @@ def test_age_is_verified_if_the_rule_requires_it(rig: Rig) -> None:
     rig.send("sp", {"id": "long-expiry", "v": 1}, prefix="strict", expiry_s=3600)
     assert rig.final("sp", "long-expiry", prefix="strict")["outcome"] == "rejected"
     # without age_proof: live_delivery an expiry proves nothing
-    rig.send("sp", {"id": "expiry-only", "v": 1}, prefix="stricter", expiry_s=2)
+    rig.send("sp", {"id": "expiry-only", "v": 1}, prefix="stricter", expiry_s=30)
     assert "age cannot be verified" in rig.final("sp", "expiry-only", prefix="stricter")["reason"]
     rig.send("sp", {"id": "old", "v": 1, "t": now_ms - 60_000}, prefix="strict")
     reply = rig.final("sp", "old", prefix="strict")
@@ -246,7 +246,7 @@ def test_age_is_verified_if_the_rule_requires_it(rig: Rig) -> None:
     synchronised = rig.gateway.status()["time_synchronised"]
     assert reply["outcome"] == ("expired" if synchronised else "rejected"), reply
     assert len(rig.plant.writes) == before
-    rig.send("sp", {"id": "live", "v": 77}, prefix="strict", expiry_s=2)
+    rig.send("sp", {"id": "live", "v": 77}, prefix="strict", expiry_s=30)
     rig.final("sp", "live", prefix="strict")
     rig.await_verified("sp", "live", prefix="strict")
     assert rig.written(100)[-1:] == [77]

@@ -195,7 +195,7 @@ def test_invalid_command_is_rejected_with_a_reason(
 
 
 def test_ttl_needs_no_issue_time_over_http(rig: Rig) -> None:
-    assert rig.send_request("POST", SP, {"v": 9, "ttl": 5}).said["outcome"] == "verified"
+    assert rig.send_request("POST", SP, {"v": 9, "ttl": 30}).said["outcome"] == "verified"
 
 
 def test_caller_may_only_write_matching_tags(rig: Rig) -> None:

@@ -224,6 +224,8 @@ def test_systemd_readiness_and_watchdog_notifications(
         gateway = make_gateway(site({"d1": plant}, dead_port()), env=env)
         gateway.start()
         notifications = [systemd.recv(4096).decode() for _ in range(3)]
+        while "READY=1" not in notifications:  # keep-alives precede it during a slow start
+            notifications.append(systemd.recv(4096).decode())
         assert min(notifications) == "READY=1"
         alive = sorted(notifications)[1:]
         assert all(message.startswith("WATCHDOG=1") for message in alive)

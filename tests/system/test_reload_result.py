@@ -32,7 +32,7 @@ def test_the_exit_status_is_the_result_of_the_reload(tmp_path):
 
         gateway.configure(CONFIG | {"scan": {"fast": "1s"}})
         assert reload(gateway.state).returncode == 0
-        assert "configuration applied" in gateway.log
+        gateway.await_log("configuration applied")
 
         without_socket = reload(tmp_path)
         assert (without_socket.returncode, "sent SIGHUP" in without_socket.stdout) == (0, True)

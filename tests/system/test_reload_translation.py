@@ -186,7 +186,8 @@ def test_changed_expression_does_not_alter_journalled_values(rig: Any) -> None:
     config["publish"][0]["format"] = "json"
     configure(gateway, config)
     assert "links_restarted=0 uplinks_restarted=0" in gateway.reload()
-    until(lambda: gateway.uplink()["backlog"] > recorded + AT_LEAST, "more on top")
+    at_reload = gateway.uplink()["backlog"]  # the old expression applied while the files were being read
+    until(lambda: gateway.uplink()["backlog"] > at_reload + AT_LEAST, "more on top")
     back(gateway, wire)
     assert gateway.stop()[0] == 0
     listener.catch_up()

@@ -111,6 +111,8 @@ def served(
     until(
         lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
     )
+    # Opening a serial port discards the requests that are already waiting in it.
+    until(lambda: all(gateway.server(name)["state"] == "up" for name in lines), "open serial ports")
     return Served(gateway, authority, lines)
 
 

@@ -23,6 +23,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status.status import Status
 from gateway.runtime.runtime import Gateway
 from tests.misbehaving_server import serving
+from tests.system.waiting import until
 from tests.timeouts import scaled_timeout
 
 HEAD = 'version: 1\ngateway: {name: g, site: s}\nhttp: {listen: "127.0.0.1:0"}\n'
@@ -127,6 +128,10 @@ class Recorder:
     @property
     def address(self) -> str:
         return f"127.0.0.1:{self.port}"
+
+    async def wait_for_connections(self) -> list[bytearray]:
+        """Return the connections once there is one. A client is connected before the server's thread runs."""
+        return await asyncio.to_thread(until, lambda: self.connections, "a connection")
 
 
 @contextlib.contextmanager

@@ -86,7 +86,7 @@ def test_mllp_and_folders_get_no_document(tmp_path):
     async def main(peer):
         async with running(tmp_path) as rig:
             assert_result(await rig.new(DESTINATION, {"driver": "hl7", "host": peer.address}), "passed")
-            assert peer.connections == [b""]
+            assert await peer.wait_for_connections() == [b""]
             refused = {"driver": "hl7", "host": f"127.0.0.1:{dead_port()}"}
             assert_result(await rig.new(DESTINATION, refused), "failed", "refused")
             entry = {"driver": "folder", "path": str(folder)}

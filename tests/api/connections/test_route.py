@@ -118,7 +118,7 @@ def test_a_plug_in_without_a_working_test_never_passes(tmp_path, monkeypatch):
             monkeypatch.setattr(plugin, "connection_tester", DriverPlugin.connection_tester)
             result = await rig.new("links.l", modbus(peer.address))
             assert_result(result, "incomplete", f"connected to {peer.address}", "has no connection test")
-            assert peer.connections == [b""]
+            assert await peer.wait_for_connections() == [b""]
             assert_result(await rig.new("links.l", modbus(f"127.0.0.1:{dead_port()}")), "failed", "refused")
             assert_result(await rig.new("uplinks.u", {"kind": "documents"}), "incomplete")
             monkeypatch.setattr(plugin, "connection_tester", lambda *_: contract.Tester(run=silent))

@@ -81,7 +81,7 @@ def test_a_webhook_gets_stored_headers_only_at_its_url_and_no_redirect_is_follow
             result = await rig.test("notify.to.r")
             assert_result(result, "incomplete", "send a test message")
             assert result["can_send"]
-            assert own.connections == [b""]
+            assert await own.wait_for_connections() == [b""]
             assert_result(await rig.test("notify.to.r", send=True), "passed")
             assert STORED.encode() in own.connections[-1]
 

@@ -322,6 +322,7 @@ def test_unreadable_object_from_another_source_does_not_break_its_study(tmp_path
         assert values(metadata, INSTANCE) == ["1.2.35.1.1", "1.2.35.1.2"]
         assert [entry.get(REASON) for entry in metadata] == [None, {"vr": "US", "Value": [0xC000]}]
         assert [data for _, data in site.get("/studies/1.2.35").parts()] == [image(35), cut]
+        site.gateway.await_log("is available only as stored")
         assert re.search(r"document \d+/\d+ is available only as stored", site.gateway.log)
         reply = site.get("/studies/1.2.35/series/1.2.35.1/instances/1.2.35.1.2/metadata")
         assert (reply.status, b"truncated" in reply.body) == (406, True)

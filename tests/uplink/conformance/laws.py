@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.system.process import dump_journal, no_tracebacks
+from tests.system.process import counts_on_disk, dump_journal, no_tracebacks
 from tests.system.waiting import ROOT, Background, until
 from tests.uplink.conformance.rig import Rig
 from tests.uplink.conformance.trial import DELIVERY_S, DEVICES, Trial
@@ -17,7 +17,7 @@ BALLAST = 400  # tags that fill the smallest buffer in a few seconds
 
 def delivery(trial: Trial) -> None:
     """Without faults, each value arrives once, and the counters and the health report that."""
-    trial.start()
+    trial.start(timeout="30s")
     trial.await_scans(10)
     trial.await_everything()
     trial.await_healthy()
@@ -139,7 +139,9 @@ def kill(trial: Trial) -> None:
     trial.start()
     trial.await_everything()
     trial.proxy.is_swallowing = True
+    swallowed = trial.read() + 10
     trial.await_scans(40)
+    until(lambda: swallowed in counts_on_disk(trial.gateway.state), "a commit, which a busy disk delays")
     trial.gateway.kill()
     on_disk = dict.fromkeys(DEVICES, 0)
     for record in dump_journal(trial.gateway.state):
@@ -158,7 +160,7 @@ def kill(trial: Trial) -> None:
 
 def restart(trial: Trial) -> None:
     """A reload that replaces the uplink loses nothing, and a clean stop leaves nothing to send twice."""
-    trial.start()
+    trial.start(timeout="30s")
     trial.await_everything()
     assert trial.gateway.stop()[0] == 0
     before = {device: trial.read(device) for device in DEVICES}

@@ -31,15 +31,25 @@ class Trial:
         self.gateway = Gateway(folder / "gateway")
 
     def configure(
-        self, *, buffer: dict[str, Any] | None = None, ballast: int = 0, backoff_max: str = "200ms"
+        self,
+        *,
+        buffer: dict[str, Any] | None = None,
+        ballast: int = 0,
+        backoff_max: str = "200ms",
+        timeout: str = "",
     ) -> None:
-        """Write the configuration. `ballast` is the number of additional tags that fill the buffer."""
+        """Write the configuration. `ballast` is the number of additional tags that fill the buffer.
+
+        `timeout` replaces the rig's short one, after which a slow receiver would get values twice.
+        """
         tags = counting_tags("fast")
         tags |= {
             f"b{number}": {"at": "hr:2", "type": "uint16", "scale": 0.1, "scan": "fast", "atomic": "row"}
             for number in range(ballast)
         }
         uplink = self.rig.uplink(self.proxy.port, self.gateway.config_dir)
+        if timeout and "timeout" in uplink:
+            uplink = uplink | {"timeout": timeout}
         link = {"driver": "modbus", "host": f"127.0.0.1:{self.plant.port}", "timeout": ANSWERS_WITHIN}
         self.gateway.configure(
             {
