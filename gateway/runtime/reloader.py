@@ -129,6 +129,8 @@ class Reloader:
             self._reject(error.errors if isinstance(error, ConfigErrors) else (str(error),))
             return
         site = compiled.site
+        if self._is_stopping():
+            await asyncio.Event().wait()  # nothing may be started now; the shutdown cancels this task
         has_new_files = compiled.files != self._active.compiled.files
         old_version, new_version = served_version(self._active.site), served_version(site)
         is_same = old_version == new_version and not has_new_files
@@ -145,8 +147,9 @@ class Reloader:
         log_plan(plan)
         await self._worker.run(partial(self._core.addresses.prepare, compiled, is_rollback=is_rollback))
         self._status.refused = ()
-        has_waited = await self._core.links.finish_commands(compiled, self._core.busy_devices)
-        if (await self._core.links.drain(compiled) or has_waited) and self._is_stopping():
+        await self._core.links.finish_commands(compiled, self._core.busy_devices)
+        await self._core.links.drain(compiled)
+        if self._is_stopping():
             await asyncio.Event().wait()  # no link may be reopened now; the shutdown cancels this task
         stopped = await self._core.links.stop_changed(compiled)
         self._services.make(compiled)
@@ -184,5 +187,6 @@ class Reloader:
 
     async def _handle_unchanged(self) -> None:
         self._status.refused = ()
-        await self._services.retry_failed(self._active.compiled)
+        if not self._is_stopping():  # a stopped service looks like one that has failed to start
+            await self._services.retry_failed(self._active.compiled)
         _log.info("configuration unchanged", extra={"version": self._active.site.version})
