@@ -85,7 +85,7 @@ class CalculatedState:
 
     def maintain(self) -> None:
         """Start the saves that are due. Called once per second."""
-        self._follow_clock()
+        self.follow_clock()
         self._counters.maintain(self._counts)
         if self.windows is not None:
             self._spans.save_soon(self.windows.pop_finished_ns())
@@ -93,11 +93,11 @@ class CalculatedState:
 
     async def close(self) -> None:
         """Save the state a last time, after polling has stopped."""
-        self._follow_clock()
+        self.follow_clock()
         await self._counters.close(self._counts)
         await self._spans.close(self._window_states)
 
-    def _follow_clock(self) -> None:
+    def follow_clock(self) -> None:
         """Apply a clock step to the windows, so that their spans are not saved with outdated times."""
         clock, windows = self._clock, self.windows
         if (

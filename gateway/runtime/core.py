@@ -212,7 +212,7 @@ class Core:
 
         `connect(compiled)` returns the subscriptions of the services.
         """
-        self._follow_clock()  # inner spans must reach their outer spans before the step ends those
+        self._calculated.follow_clock()  # inner spans must reach their outer spans before the step ends those
         site, layouts = compiled.site, compiled.layouts
         self.deliveries.set_site(self.addresses.site, compiled.journal_layouts)
         self.earlier_events.set_site(site)
