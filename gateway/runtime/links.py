@@ -250,11 +250,11 @@ class Links(Part):
             and not (name in compiled.adapted and isinstance(link.driver, AdaptingDriver))
         ]
 
-    async def finish_commands(self, compiled: Compiled, busy_devices: Callable[[], set[str]]) -> bool:
+    async def finish_commands(self, compiled: Compiled, busy_devices: Callable[[], set[str]]) -> None:
         """Wait for the commands in flight on the links that `stop_changed` will stop next.
 
         Closing a link between the requests of one write would leave a partly written value. These links keep
-        polling, but reject new commands from now on. Return whether there was a command to wait for.
+        polling, but reject new commands from now on.
         """
         self._closing = {link.spec.name for link in self._changed(compiled)}
         self._start_queued_until_ns = self._clock.monotonic_ns() + round(START_QUEUED_S * 1e9)
@@ -264,7 +264,7 @@ class Links(Part):
             return {name for name in self._closing if name in busy or _is_pulsing(self._running[name].driver)}
 
         if not busy_links():
-            return False
+            return
         try:
             async with asyncio.timeout(FINISH_COMMANDS_S):
                 while busy_links():  # noqa: ASYNC110 - rare and bounded; commands need no extra bookkeeping
@@ -276,16 +276,15 @@ class Links(Part):
                     extra={"link": name, "waited_s": FINISH_COMMANDS_S},
                 )
         await asyncio.sleep(_FINISH_POLL_S)  # servers send their responses before they restart
-        return True
 
-    async def drain(self, compiled: Compiled) -> bool:
-        """Receive the queued values of the links that will stop next. Return whether any link has a queue."""
+    async def drain(self, compiled: Compiled) -> None:
+        """Receive the queued values of the links that will stop next."""
         draining = [
             _drain(link.spec.name, link.driver)
             for link in self._changed(compiled)
             if implements(link.driver, DrainingDriver)
         ]
-        return bool(draining and await asyncio.gather(*draining))
+        await asyncio.gather(*draining)
 
     async def stop_changed(self, compiled: Compiled) -> list[Link]:
         """Stop the links that `compiled` removes or changes, and return them."""
