@@ -84,7 +84,7 @@ def defaults(model: type[ModelT]) -> Callable[[], ModelT]:
 
 @cache
 def takes_uid(model: type[Model]) -> bool:
-    """Return whether a model's key `uid` is its identity. A plug-in may define that key for something else."""
+    """Return whether a model's key `uid` is its identity. A plug-in may use that key otherwise."""
     field = model.model_fields.get(UID)
     return field is not None and field.description == UID_DESCRIPTION
 

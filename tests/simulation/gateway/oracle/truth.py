@@ -44,7 +44,8 @@ def _has_right_time(timeline: Timeline, arrival: Arrival, value: Value) -> bool:
     clocks = timeline.clocks(from_s, to_s + TIME_ERROR_S)
     corrected = [clock for clock in timeline.clocks(from_s, arrival.at_s) if clock.is_synchronised]
     candidates = {
-        "gateway": corrected,  # a Sparkplug birth dates a reading by the present clock
+        # a Sparkplug birth dates a reading by the present clock
+        "gateway": corrected if arrival.receiver == "scada" else [c for c in clocks if c.is_synchronised],
         "gateway-unsynchronised": clocks,
         "gateway-dated": corrected,
         None: clocks + corrected,
