@@ -51,6 +51,16 @@ def unpack(data: bytes) -> Description:
     return msgspec.structs.replace(packed.description, outline=outline)
 
 
+def appended_to(data: bytes) -> bytes:
+    """Return what follows the result of `pack`, which `unpack` ignores. Raises `ValueError`."""
+    stream = zlib.decompressobj()
+    try:
+        stream.decompress(data, UNPACKED_BYTES_MAX)
+    except zlib.error as error:
+        raise ValueError(f"expected the outline of a configuration: {error}") from error
+    return stream.unused_data
+
+
 def _with_tags(outline: Outline, tables: list[dict[str, TagOutline]]) -> Outline:
     devices = {
         name: msgspec.structs.replace(device, tags=tags)

@@ -29,7 +29,7 @@ class PastPoint(Point, frozen=True, kw_only=True):
 
     conversion: Conversion | None = None  # from the stored values to `unit`
     is_superseded: bool = False  # its values cannot be converted to the tag's current type and unit
-    removed_ns: int | None = None  # when the tag left the configuration
+    removals_ns: tuple[int, ...] = ()  # each time at which the tag left the configuration, ascending
 
 
 class PastNames(Protocol):
@@ -51,6 +51,11 @@ class PastNames(Protocol):
 def is_superseded(point: Point) -> bool:
     """Return whether recorded values have a type or unit that cannot be converted to their tag's."""
     return isinstance(point, PastPoint) and point.is_superseded
+
+
+def removals_of(point: Point) -> tuple[int, ...]:
+    """Return the times at which a point's value ended because its tag was removed."""
+    return point.removals_ns if isinstance(point, PastPoint) else ()
 
 
 def series_of(point: Point) -> tuple[str, str]:

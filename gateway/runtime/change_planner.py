@@ -9,17 +9,21 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
+import msgspec
+
 from gateway.aio.threads import Worker
 from gateway.api.ports import Ports
-from gateway.change.packed import pack, unpack
-from gateway.change.plan_text import log_plan
+from gateway.change.packed import appended_to, pack, unpack
+from gateway.change.plan_text import log_plan, one_line
 from gateway.config.features import InstalledFeature, features
 from gateway.core.change_plan import Change, Consequence, Impact, Plan, unchecked
 from gateway.core.errors import StorageError
+from gateway.core.service import Part, ServiceHealth
 from gateway.disk.atomic_file import AtomicFile
 from gateway.pipeline.plan.change_facts import describe
 from gateway.pipeline.plan.changed_names import name_consequences, removal_of
 from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.reused_names import Origins, origins_after
 from gateway.runtime.core import Core
 
 _log = logging.getLogger("gateway.config")
@@ -28,7 +32,7 @@ FEATURE_TIMEOUT_S: Final = 30.0
 _ORDER: Final = (Impact.BLOCKED, Impact.WARNING, Impact.NOTE)
 
 
-class ChangePlanner:
+class ChangePlanner(Part):
     """Compares configurations with the active one. Descriptions are passed and kept in their packed form."""
 
     def __init__(
@@ -45,7 +49,18 @@ class ChangePlanner:
         self._worker: Final = worker
         self._lock: Final = asyncio.Lock()
         self._active = b""
-        self._stored = b""
+        self._stored = b""  # the description, followed by the origins if there are any
+        self._origins = Origins()
+
+    @property
+    def has_findings(self) -> bool:
+        """Whether a start or a rollback has applied reused names."""
+        return bool(self._origins.reused)
+
+    def health(self) -> ServiceHealth:
+        """Warn of reused names until the change is undone or has its `uid` keys."""
+        warnings = [f"{entry.subject}: {one_line(entry)}" for entry in self._origins.consequences()]
+        return ServiceHealth(warnings=tuple(warnings), names_itself=True)
 
     async def describe(self, compiled: Compiled) -> bytes:
         """Return the description of a configuration."""
@@ -53,6 +68,10 @@ class ChangePlanner:
 
     async def plan(self, new: bytes) -> Plan:
         """Return what a change to `new` would do now. Raises `ValueError` if it is not a description."""
+        return (await self.prepare(new))[0]
+
+    async def prepare(self, new: bytes) -> tuple[Plan, Origins]:
+        """Return the plan, and the origins for `set_active`."""
         await self.start()
         return await self._plan(self._active, new, is_start=False)
 
@@ -63,31 +82,44 @@ class ChangePlanner:
                 return
             active = await self.describe(self._compiled())
             try:
-                self._stored = await self._worker.run(lambda: self._file.read() or b"")
-                if self._stored not in {b"", active}:
-                    log_plan(await self._plan(self._stored, active, is_start=True))
-            except (StorageError, ValueError) as error:
+                self._stored, self._origins = await self._worker.run(self._read)
+                if self._stored and not self._stored.startswith(active):
+                    plan, self._origins = await self._plan(self._stored, active, is_start=True)
+                    log_plan(plan)
+            except (StorageError, ValueError, msgspec.MsgspecError) as error:
                 facts = {"file": str(self._file.path), "reason": str(error)}
                 _log.warning("cannot compare the configuration with that of the previous run", extra=facts)
-            self.set_active(active)
+            self.set_active(active, self._origins)
 
-    def set_active(self, description: bytes) -> None:
+    def _read(self) -> tuple[bytes, Origins]:
+        stored = self._file.read() or b""
+        rest = appended_to(stored)
+        return stored, msgspec.msgpack.decode(rest, type=Origins) if rest else Origins()
+
+    def set_active(self, description: bytes, origins: Origins) -> None:
         """Record the configuration that was applied, and store it in the background if it differs."""
-        self._active = description
-        if description != self._stored:
-            self._stored = description
-            write = partial(self._file.write, description)
+        self._active, self._origins = description, origins
+        contents = description + (msgspec.msgpack.encode(origins) if origins.addresses else b"")
+        if contents != self._stored:
+            self._stored = contents
+            write = partial(self._file.write, contents)
             self._worker.submit(write, done=lambda _: None, failed=self._on_write_failed)
 
     def _on_write_failed(self, error: BaseException) -> None:
         self._stored = b""
         _log.warning("cannot save the outline of the configuration", extra={"reason": str(error)})
 
-    async def _plan(self, old: bytes, new: bytes, *, is_start: bool) -> Plan:
+    async def _plan(self, old: bytes, new: bytes, *, is_start: bool) -> tuple[Plan, Origins]:
         from gateway.runtime.change_owners import owners  # most runs see no change
 
+        before = origins = self._origins
         change, entries = await self._worker.run(partial(_compare, old, new, is_start=is_start))
         ports = self._ports()
+        with _reporting_failure("reused names", entries):
+            overrides = ports.host(Core).overrides.targets()
+            substituted = [item.tag for item, _ in overrides if not item.blocks_commands]
+            origins = await self._worker.run(partial(origins_after, before, change, substituted))
+            entries += origins.consequences(before.reused)
         for name, owner in owners(ports.host(Core), ports):
             with _reporting_failure(name, entries):
                 entries += owner(change)
@@ -96,7 +128,7 @@ class ChangePlanner:
                 with _reporting_failure(feature.name, entries):
                     async with asyncio.timeout(FEATURE_TIMEOUT_S):
                         entries += await self._ask(feature, change)
-        return tuple(sorted(entries, key=lambda entry: _ORDER.index(entry.impact)))
+        return tuple(sorted(entries, key=lambda entry: _ORDER.index(entry.impact))), origins
 
     async def _ask(self, feature: InstalledFeature, change: Change) -> list[Consequence]:
         declared, entries = feature.declared, []

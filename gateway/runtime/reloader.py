@@ -140,7 +140,7 @@ class Reloader:
             return
         is_rollback = await self._probation.before_reload(old_version, new_version)
         description = await self._planner.describe(compiled)
-        plan = await self._planner.plan(description)
+        plan, origins = await self._planner.prepare(description)
         if not is_rollback and (reasons := rejection_reasons(plan)):
             self._reject(reasons)
             return
@@ -158,7 +158,7 @@ class Reloader:
             layout.show_as(display)
         self._store.set_config(site.version, compiled.journal_layouts)
         self._apply(compiled)  # … to the hub's new connections
-        self._planner.set_active(description)
+        self._planner.set_active(description, origins)
         self._core.links.start(
             self._core.hub, next(iter(self._services.find(ReportedAlarms, running_only=False)), None)
         )

@@ -419,6 +419,8 @@ class Gateway:
             others[losses.NAME] = self._losses
         if self._store.ownerless.has_findings:
             others["ownerless"] = self._store.ownerless
+        if self._planner.has_findings:
+            others["reused names"] = self._planner
         if self._left_behind.elsewhere:
             others[orphaned_backlog.NAME] = self._left_behind
         return {**self._core.parts, **self.services.parts, **others}

@@ -61,7 +61,8 @@ def play(folder, story, *, restarts=True):
     async def main():
         plant = Plant(1, folder)
         plant.restarts = restarts
-        await asyncio.get_running_loop().create_server(Plc, HOST, 5020)
+        for port in (5020, 5021, 5022):
+            await asyncio.get_running_loop().create_server(Plc, HOST, port)
         try:
             await story(plant)
         finally:

@@ -118,3 +118,13 @@ def test_the_plan_lists_what_expires_and_what_is_converted(tmp_path):
         assert not await items({"keep": "60d"}, A)
 
     play(tmp_path, story)
+
+
+@scenario
+async def test_a_tag_has_no_value_while_it_is_removed(plant):
+    for _ in range(2):
+        await plant.use(plc=device(a=A, b=B))
+        await plant.use(plc=device(a=A))
+    await plant.use(plc=device(a=A, b=B))
+    assert await plant.seconds("plc/b") == pytest.approx(30, abs=3)
+    assert not await plant.rows("tag=plc/b&from=-18s&to=-13s&every=1s")

@@ -212,7 +212,7 @@ async def test_state_outlasts_a_configuration_without_calculations_and_alarms(pl
 
 
 @scenario("reload")
-async def test_changed_calculation_is_kept_only_on_probation(plant):
+async def test_changed_window_is_kept_only_on_probation(plant):
     original, changed = device(a=A, b=B, **calculated("a")), device(a=A, b=B, **calculated("b"))
     await plant.use(60, d=original)
     plant.core.probation.begin()
@@ -222,7 +222,7 @@ async def test_changed_calculation_is_kept_only_on_probation(plant):
     assert min(plant.value("d/total"), plant.value("d/count")) > 60
     await plant.use(d=changed)
     await plant.use(d=original)
-    assert max(plant.value("d/total"), plant.value("d/count")) < 20
+    assert plant.value("d/count") < 20 < 60 < plant.value("d/total")
 
 
 @scenario()

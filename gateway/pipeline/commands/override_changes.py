@@ -13,7 +13,8 @@ from gateway.pipeline.commands.overrides import ManualOverrides
 def override_consequences(overrides: ManualOverrides, change: Change) -> Iterator[Consequence]:
     """Yield the overrides that lose their tag or apply to another one, and those that follow a rename."""
     succession, owners = change.succession, OwnerNames(change.succession)
-    warnings, notes = list(overrides.health().notices if change.is_start else ()), list[str]()
+    health = overrides.health()
+    warnings, notes = [*health.warnings, *health.notices] if change.is_start else [], list[str]()
     for override, target in () if change.is_start else overrides.targets():
         for name in target.names:
             heir = succession.tags.get(name)

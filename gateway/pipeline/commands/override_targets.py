@@ -1,7 +1,7 @@
 """Decides which tags of a configuration the stored overrides apply to.
 
 Every override follows the identity of its tag. An inhibit or block also holds for the outputs that the tag
-has had, whichever tag addresses them now.
+has had, whichever tag addresses them now. If those are unknown, it holds for every tag that may do so.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ class OverrideTargets:
         self._find: Final = find
         self._targets: dict[Intervention, Target] = {}
         self._by_name: dict[str, list[Intervention]] = {}
+        self._unplaced: dict[Intervention, str] = {}  # with the name of the device, if that remains
 
     def identity(self, name: str) -> str:
         """Return the identity of a tag."""
@@ -57,6 +58,18 @@ class OverrideTargets:
             target = self._targets[override]
             for name in dict.fromkeys((*target.names, *target.aliases)):
                 self._by_name.setdefault(name, []).append(override)
+        if self._points is not None:
+            self._unplaced = {
+                item: self._points.owner(item.tag.partition("/")[0]) or ""
+                for item, target in self._targets.items()
+                if item.blocks_commands and not (target.owner or item.places or item.has_no_address)
+                if not self._is_shown(item)
+            }
+
+    def _is_shown(self, override: Intervention) -> bool:
+        """Return whether a point has an override's identity, even one that only a driver declares."""
+        name = None if self._points is None else self._points.identities.name_of(override.tag)
+        return name is not None and self._find(name) is not None
 
     def of(self, override: Intervention) -> Target:
         """Return the tags of an override."""
@@ -91,7 +104,8 @@ class OverrideTargets:
         names = self.of(override).names if override.blocks_commands else ()
         place = self._points.of(names[0]) if names and self._points is not None else None
         if place is None or not place.address:
-            return override
+            is_found = override.blocks_commands and not override.places and self._is_shown(override)
+            return msgspec.structs.replace(override, has_no_address=True) if is_found else override
         places = override.places
         if place not in places:
             places = (*places, place)
@@ -126,6 +140,10 @@ class OverrideTargets:
                 if name in target.names:
                     return f"{name} is {override.describe()}"
                 return f"{name} writes to the output of {target.owner}, which is {override.describe()}"
+        device, _, tag = name.partition("/")
+        for override, remaining in self._unplaced.items():
+            if remaining in {"", device} or override.tag.endswith(f"/{tag}"):
+                return f"{name} may be the former {override.tag}, which is {override.describe()}"
         return ""
 
     def substitute(self, override: Intervention) -> Value:
@@ -145,9 +163,20 @@ class OverrideTargets:
                 values[target.owner] = mark_substituted(value)
         return values
 
+    def warnings(self) -> Iterator[str]:
+        """Yield a warning if an inhibit or block has neither a tag nor a known output."""
+        if names := list(dict.fromkeys(item.tag for item in self._unplaced)):
+            devices = sorted(set(self._unplaced.values()))
+            scope = "all tags" if "" in devices else f"{name_list(devices)} and to tags of the same name"
+            yield (
+                f"commands to {scope} are rejected, because these inhibits and blocks have no tag and no"
+                f" stored address: {name_list(names)}. After a rename, add `uid: OLD-NAME`; otherwise run"
+                f" `gateway release {names[0]}`"
+            )
+
     def notices(self) -> Iterator[str]:
         """Yield the overrides that do not simply apply to their tag."""
-        targets = self._targets.items()
+        targets = [(item, target) for item, target in self._targets.items() if item not in self._unplaced]
         if names := [item.tag for item, target in targets if item.blocks_commands and not target.names]:
             yield f"inhibits and blocks without a tag, kept until `gateway release`: {name_list(names)}"
         if moved := [f"{name} (of {item.tag})" for item, target in targets for name in target.heirs]:

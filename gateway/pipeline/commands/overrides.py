@@ -163,7 +163,7 @@ class ManualOverrides(Part):
         """Report an unreadable file, and overrides that have lost their tag."""
         warning = f"all commands are rejected: {self.load_error}; {_WAY_OUT}"
         return ServiceHealth(
-            warnings=(warning,) if self.load_error else (),
+            warnings=(warning,) if self.load_error else tuple(self._targets.warnings()),
             notices=tuple(self._targets.notices()),
             names_itself=True,
         )

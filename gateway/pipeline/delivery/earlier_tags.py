@@ -6,8 +6,9 @@ The journal has only names, so each change that finds a backlog stores what the 
 from __future__ import annotations
 
 import logging
+import threading
 import zlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
@@ -18,7 +19,7 @@ from gateway.config.outlines import outline_of
 from gateway.config.site import Site
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
-from gateway.core.outline import Outline, Succession
+from gateway.core.outline import DeviceOutline, Outline, Succession
 from gateway.core.point import Layout
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
@@ -35,6 +36,7 @@ class _Period(msgspec.Struct, frozen=True):
     until: Position  # of its last record
     changed: Outline  # all links, and the devices that the next one changed or removed
     added: list[str]  # the devices that the next one added
+    is_inferred: bool = False  # from the `uid` keys of the next one; valid only for records without any
 
 
 class _Contents(msgspec.Struct, frozen=True):
@@ -53,9 +55,11 @@ class EarlierTags:
         self._worker: Final = worker
         self._site: Site | None = None
         self._stored: _Contents | None = None  # until the first configuration is applied
-        self._successions: Final[dict[Position, Succession]] = {}
-        self._layouts: Final[dict[tuple[Position, Layout, frozenset[str] | None], Layout]] = {}
+        self._successions: Final[dict[int, Succession]] = {}
+        self._layouts: Final[dict[tuple[int, Layout, frozenset[str] | None], Layout]] = {}
         self._has_failed = False
+        self._saves = 0
+        self._writing: Final = threading.Lock()
         try:
             self._stored = file.read_json(_Contents, default=None)
         except StorageError as error:
@@ -74,17 +78,25 @@ class EarlierTags:
         if stored is not None:
             if stored.config_version == site.version:
                 return
-            outline = msgspec.msgpack.decode(zlib.decompress(stored.outline), type=Outline)
-            self._add_period(outline, outline_of(site), end)
-        elif before is not None and (has_backlog or self._periods):
+            old, new = msgspec.msgpack.decode(zlib.decompress(stored.outline), type=Outline), outline_of(site)
+            self._add_period(old, new, end)
+        elif not (self._is_used or has_backlog or self._periods):
+            return
+        elif before is None:  # a release without `uid` may have left records
+            old = new = outline_of(site, [name for name, device in site.devices.items() if device.uids])
+            self._add_period(_before_renames(new), new, end, is_inferred=True)
+        else:
             links = _changed_links(outline_of(before, ()), outline_of(site, ()))
             names = [
                 name
                 for name, device in {**site.devices, **before.devices}.items()
                 if before.devices.get(name) is not site.devices.get(name) or device.link in links
             ]
-            self._add_period(outline_of(before, names), outline_of(site, names), end)
-        self._save()
+            old, new = outline_of(before, names), outline_of(site, names)
+            if has_backlog or self._periods:
+                self._add_period(old, new, end)
+        # With the previous file, the next start would take the new records for those of the old names.
+        self._save(at_once=not _keeps_addresses(old, new))
 
     def prune(self, has_records: Callable[[Position], bool]) -> bool:
         """Forget the configurations without records, or retry a failed write. Return whether it did."""
@@ -102,17 +114,21 @@ class EarlierTags:
             return batch
         index = next(index for index, period in enumerate(self._periods) if position <= period.until)
         batch = as_recorded(batch)
-        key = self._periods[index].until, batch.layout, followed
+        if self._periods[index].is_inferred and batch.layout.uids:
+            index += 1
+            if index == len(self._periods):
+                return batch
+        key = index, batch.layout, followed
         if (layout := self._layouts.get(key)) is None:
-            succession = self._succession(self._periods[index:])
+            succession = self._succession(index)
             layout = self._layouts[key] = renamed_layout(batch.layout, succession, followed)
         return batch if layout is batch.layout else msgspec.structs.replace(batch, layout=layout)
 
-    def _succession(self, periods: Sequence[_Period]) -> Succession:
-        """Compare the first of `periods` with today, for the devices that have changed since."""
+    def _succession(self, index: int) -> Succession:
+        """Compare a period with today, for the devices that have changed since."""
         assert self._site is not None
-        first = periods[0]
-        if first.until not in self._successions:
+        periods = self._periods[index:]
+        if index not in self._successions:
             names = [name for period in periods for name in (*period.changed.devices, *period.added)]
             new = outline_of(self._site, dict.fromkeys(names))
             devices = dict(new.devices)
@@ -120,11 +136,11 @@ class EarlierTags:
                 devices |= period.changed.devices
                 for name in period.added:
                     devices.pop(name, None)
-            old = Outline(links=first.changed.links, devices=devices)
-            self._successions[first.until] = Succession(old, new)
-        return self._successions[first.until]
+            old = Outline(links=periods[0].changed.links, devices=devices)
+            self._successions[index] = Succession(old, new)
+        return self._successions[index]
 
-    def _add_period(self, old: Outline, new: Outline, until: Position) -> None:
+    def _add_period(self, old: Outline, new: Outline, until: Position, *, is_inferred: bool = False) -> None:
         links = _changed_links(old, new)
         changed = {
             name: device
@@ -133,24 +149,65 @@ class EarlierTags:
         }
         added = [name for name in new.devices if name not in old.devices]
         if changed or added:
-            self._periods.append(_Period(until, Outline(links=old.links, devices=changed), added))
+            self._periods.append(
+                _Period(until, Outline(links=old.links, devices=changed), added, is_inferred)
+            )
 
-    def _save(self) -> None:
+    def _save(self, *, at_once: bool = False) -> None:
         assert self._site is not None
         self._successions.clear()
         self._layouts.clear()
         self._has_failed = False
-        if self._is_used:
-            write = partial(self._write, self._site, tuple(self._periods))
+        self._saves += 1
+        write = partial(self._write, self._site, tuple(self._periods), self._saves)
+        if self._is_used and at_once:
+            try:
+                write()
+            except StorageError as error:
+                self._on_error(error)
+        elif self._is_used:
             self._worker.submit(write, done=lambda _: None, failed=self._on_error)
 
-    def _write(self, site: Site, periods: Iterable[_Period]) -> None:
+    def _write(self, site: Site, periods: Iterable[_Period], number: int) -> None:
         outline = zlib.compress(msgspec.msgpack.encode(outline_of(site)), 1)
-        self._file.write(msgspec.json.encode(_Contents(_VERSION, site.version, outline, list(periods))))
+        contents = msgspec.json.encode(_Contents(_VERSION, site.version, outline, list(periods)))
+        with self._writing:
+            if number == self._saves:  # otherwise a later save replaces it, or already has
+                self._file.write(contents)
 
     def _on_error(self, error: BaseException) -> None:
         self._has_failed = True
         _log.error("cannot store which tags were renamed", extra={"reason": str(error)})
+
+
+def _before_renames(outline: Outline) -> Outline:
+    """Return an outline in which identities are names. A name that is no identity was a removed entry."""
+    replace = msgspec.structs.replace
+    devices = dict.fromkeys(outline.devices, DeviceOutline("", "", "", {}))
+    for name, device in outline.devices.items():
+        renamed = {tag: item for tag, item in device.tags.items() if item.uid}
+        tags = device.tags | {tag: replace(item, uid="", address="") for tag, item in renamed.items()}
+        tags |= {item.uid: replace(item, uid="") for item in renamed.values()}
+        devices[device.uid or name] = replace(device, uid="", tags=tags)
+    return Outline(links=outline.links, devices=devices)
+
+
+def _keeps_addresses(old: Outline, new: Outline) -> bool:
+    """Return whether each name of `old` still has its identity and address."""
+    links = _changed_links(old, new)
+    for name, device in old.devices.items():
+        now = new.devices.get(name)
+        if now is None or device.link in links:
+            return False
+        if (device.uid, device.link, device.station) != (now.uid, now.link, now.station):
+            return False
+        if device.tags != now.tags and not _addresses(device) <= _addresses(now):
+            return False
+    return True
+
+
+def _addresses(device: DeviceOutline) -> set[tuple[str, str, str]]:
+    return {(name, tag.uid, tag.address) for name, tag in device.tags.items()}
 
 
 def _changed_links(old: Outline, new: Outline) -> set[str]:

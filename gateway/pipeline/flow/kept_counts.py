@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Collection, Iterable
+from typing import Final
 
 from msgspec.structs import replace
 
 from gateway.pipeline.flow.counters import Count, count_of, saved_value
 from gateway.pipeline.flow.virtual_plan import VirtualPlan, VirtualPoint
+
+_UNDO_STEPS: Final = 3  # earlier calculations of a tag whose totals are kept
 
 
 class KeptCounts:
@@ -89,8 +92,12 @@ class KeptCounts:
         self._ownerless = [count for count in self._ownerless if count.tag not in identities]
 
     def discard_displaced(self) -> None:
-        """Delete the state of earlier calculations, once no rollback can need it."""
-        self._displaced = []
+        """Delete the state of earlier calculations, except the last totals: an edit may be undone by hand."""
+        by_tag: dict[str, list[Count]] = {}
+        for count in self._displaced:
+            if not isinstance(count.value, bool | str):
+                by_tag.setdefault(count.tag, []).append(count)
+        self._displaced = [count for counts in by_tag.values() for count in counts[-_UNDO_STEPS:]]
 
 
 def _merge(interim: Count, attached: dict[str, Count], points: dict[str, VirtualPoint]) -> bool:

@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import Final, TypeAlias
 
 from gateway.core.history import Moment
-from gateway.core.past_points import PastPoint, series_of
+from gateway.core.past_points import removals_of, series_of
 from gateway.core.point import Point
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.core.time_functions import FUNCTIONS
@@ -144,8 +144,11 @@ class LaneAggregation:
                 track = self._switch(series, sample)
             track.point = sample.point
         lane_tracks[name] = track
-        if track.held is not None and track.held.key[0] != sample.key[0]:
-            track.hold_until(run_end_ns(track.held, self._runs))
+        if (held := track.held) is not None:
+            if held.key[0] != sample.key[0]:
+                track.hold_until(value_end_ns(held, self._runs))
+            elif removals_of(held.point) and (end_ns := _removal_ns(held, _read_ns(sample))) is not None:
+                track.hold_until(end_ns)
         return track
 
     def _switch(self, series: SeriesTracks, sample: Sample) -> Track:
@@ -157,7 +160,7 @@ class LaneAggregation:
         """End the current values where damage starts, or with their run if that ended earlier."""
         for track in tracks:
             if track.held is not None:
-                track.hold_until(min(at_ns, run_end_ns(track.held, self._runs)))
+                track.hold_until(min(at_ns, value_end_ns(track.held, self._runs)))
 
     def _look_ahead(self, tracks: Mapping[str, Track]) -> Generator[None, None, None]:
         """Read the chunk after the spans if a pause precedes it: the clock may have skipped that time."""
@@ -317,10 +320,18 @@ def segments_for_range(
 
 def value_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:
     """Return until when a tag's last sample holds: to the end of its run, or until the tag was removed."""
-    end_ns, point = run_end_ns(sample, runs), sample.point
-    if isinstance(point, PastPoint) and point.removed_ns is not None and sample.time_ns <= point.removed_ns:
-        return min(end_ns, point.removed_ns)
-    return end_ns
+    end_ns = run_end_ns(sample, runs)
+    return _removal_ns(sample, end_ns) or end_ns
+
+
+def _removal_ns(sample: Sample, before_ns: int) -> int | None:
+    """Return when a sample's tag was next removed, if that was before `before_ns`."""
+    return next((at_ns for at_ns in removals_of(sample.point) if _read_ns(sample) <= at_ns < before_ns), None)
+
+
+def _read_ns(sample: Sample) -> int:
+    """Return when a sample arrived, by the gateway's clock."""
+    return sample.received_ns if sample.is_device_time else sample.time_ns
 
 
 def run_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:

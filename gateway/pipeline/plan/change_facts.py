@@ -11,6 +11,7 @@ from gateway.config.features import InstalledFeature, features
 from gateway.config.outlines import outline_of
 from gateway.config.served_tables import served_table
 from gateway.core.change_plan import Description, encode_facts, unchecked
+from gateway.pipeline.plan.bridge_changes import bridge_facts
 from gateway.pipeline.plan.calculation_changes import calculation_facts
 from gateway.pipeline.plan.changed_names import other_names
 from gateway.pipeline.plan.compiled import Compiled
@@ -18,7 +19,9 @@ from gateway.pipeline.plan.consumers import delivery_facts
 from gateway.pipeline.plan.history_facts import history_facts
 from gateway.pipeline.plan.limit_changes import limit_facts
 from gateway.pipeline.plan.retained_changes import retaining_rules
+from gateway.pipeline.plan.reused_names import without_uid
 from gateway.pipeline.plan.served_facts import named_addresses
+from gateway.pipeline.plan.unit_flow import flow_facts
 
 _log = logging.getLogger("gateway.config")
 
@@ -54,3 +57,6 @@ def _facts(compiled: Compiled) -> Iterator[msgspec.Struct | None]:
     yield retaining_rules(compiled.site)
     yield calculation_facts(compiled)
     yield limit_facts(compiled)
+    yield bridge_facts(compiled.site)
+    yield flow_facts(compiled)
+    yield without_uid(compiled.site)

@@ -79,7 +79,7 @@ def name_consequences(change: Change) -> list[Consequence]:
             impact=Impact.WARNING,
             summary="These entries have the address of an earlier one, but not its identity, so its history,"
             " totals and alarm state do not follow.",
-            items=tuple(f"{text}: add `uid: {_as_yaml(uid)}`" for text, uid in renames if uid),
+            items=tuple(f"{text}: add `uid: {as_yaml(uid)}`" for text, uid in renames if uid),
             remedy="If it is a rename, add that line to the entry. An entry that reuses the old name then"
             " needs a `uid` of its own.",
         ),
@@ -174,5 +174,6 @@ def _device_of(tag: str) -> str:
     return tag.partition("/")[0]
 
 
-def _as_yaml(text: str) -> str:
+def as_yaml(text: str) -> str:
+    """Return a `uid` as it must be written in a file."""
     return text if _PLAIN_YAML.fullmatch(text) else json.dumps(text, ensure_ascii=False)

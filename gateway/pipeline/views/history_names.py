@@ -42,12 +42,15 @@ class HistoryNames:
     def point(self, layout: Layout, point: Point) -> Point:
         """Return a stored point with its tag's name, and in its unit if the values can be converted."""
         name, now = self._resolve(layout, point)
-        removed_ns = now.removed_ns if isinstance(now, RemovedTag) else None
+        identity = layout.identity(point.tag)
+        removals_ns = self._lineage.absences.get(self._lineage.merged.get(identity, identity), ())
+        if isinstance(now, RemovedTag):
+            removals_ns = tuple(sorted((*removals_ns, now.removed_ns)))
         type_, unit = (point.type, point.unit) if now is None else (now.type, now.unit)
-        if (name, type_, unit, removed_ns) == (point.name, point.type, point.unit, None):
+        if (name, type_, unit, removals_ns) == (point.name, point.type, point.unit, ()):
             return point
         device, _, tag = name.partition("/")
-        fields = msgspec.structs.asdict(point) | {"device": device, "tag": tag, "removed_ns": removed_ns}
+        fields = msgspec.structs.asdict(point) | {"device": device, "tag": tag, "removals_ns": removals_ns}
         if not is_convertible((point.type, point.unit), (type_, unit)):
             return PastPoint(**fields, is_superseded=True)
         if unit == point.unit:
@@ -59,7 +62,7 @@ class HistoryNames:
             unit=unit,
             priority=point.priority,
             conversion=linear_conversion(point.unit, unit),
-            removed_ns=removed_ns,
+            removals_ns=removals_ns,
         )
 
     def _resolve(self, layout: Layout, point: Point) -> tuple[str, TagOutline | RemovedTag | None]:

@@ -10,6 +10,7 @@ from gateway.core.outline import Outline, Succession
 from gateway.core.point import ValueType
 
 _REMEMBERED: Final = 20_000  # the history of older entries appears as it was recorded
+_ABSENCES: Final = 32  # remembered for each tag
 
 
 class RemovedTag(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -23,10 +24,11 @@ class RemovedTag(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Lineage(msgspec.Struct, frozen=True, kw_only=True):
-    """Past identities, oldest first. None of them is configured. This is a stored format."""
+    """Past identities, oldest first. This is a stored format."""
 
     removed: dict[str, RemovedTag] = {}
     merged: dict[str, str] = {}  # an identity that a tag had temporarily → the one that it returned to
+    absences: dict[str, tuple[int, ...]] = {}  # when tags were removed that have returned since
 
     def after(self, change: Succession, now_ns: int) -> Lineage:
         """Return the lineage after a change of the configuration."""
@@ -57,7 +59,13 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
                 removed[identity] = msgspec.structs.replace(entry, successor=moved)
         merged = {identity: merges.get(target, target) for identity, target in self.merged.items()} | merges
         left = [item for item in removed.items() if item[0] not in configured and item[0] not in merged]
+        absences, continued = dict(self.absences), set(merges.values())
+        for identity, entry in self.removed.items():
+            if identity in configured and not (entry.successor and identity in continued):
+                times_ns = sorted((*absences.pop(identity, ()), entry.removed_ns))
+                absences[identity] = tuple(times_ns[-_ABSENCES:])
         return Lineage(
+            absences=dict(list(absences.items())[-_REMEMBERED:]),
             removed=dict(left[-_REMEMBERED:]),
             merged=dict([item for item in merged.items() if item[0] not in configured][-_REMEMBERED:]),
         )

@@ -471,3 +471,50 @@ def test_an_upgrade_may_come_with_a_rename(play, has_files):
         assert (await site.connect()).values("t/d/a") == [1000, 1001]
 
     play(story)
+
+
+@pytest.mark.parametrize(
+    ("devices", "topic"),
+    [
+        ({"e": device(1, uid="d"), "d": device(2, uid="e")}, "t/e/a"),
+        ({"d": device(tags={"b": tag(0, uid="a"), "a": tag(1, uid="b")})}, "t/d/b"),
+        ({"d": device(2, uid="e")}, "t/d-removed/a"),
+        ({"d": device(tags={"a": tag(1, uid="b")})}, "t/d/a-removed"),
+    ],
+)
+def test_an_upgrade_may_come_with_a_swap(play, devices, topic):
+    async def story(site):
+        await site.begin(text({"d": device(1), "e": device(2)}))
+        await site.stop()
+        (site.state / "earlier-tags").unlink()
+        site.configure(text(devices))
+        await site.start()
+        await site.change(text(devices), "restart")
+        broker = await site.connect()
+        assert broker.values(topic)[:2] == [1000, 1001]
+        assert min(broker.values("t/d/a")) >= 1100
+
+    play(story)
+
+
+def test_records_with_uids_keep_their_names_without_the_earlier_tags(play):
+    async def story(site):
+        await site.begin(text({"e": device(1, uid="d"), "d": device(2, uid="e")}))
+        await site.stop()
+        (site.state / "earlier-tags").unlink()
+        await site.start()
+        assert (await site.connect()).values("t/e/a") == [1000, 1001]
+
+    play(story)
+
+
+def test_a_swap_is_stored_before_its_first_record(play, monkeypatch):
+    async def story(site):
+        await site.begin(text({"d": device(1), "e": device(2)}))
+        with monkeypatch.context() as patch:
+            patch.setattr(site.gateway._environment, "is_hung", lambda thread: "journal-read" in thread.name)
+            await site.change(swapped := text({"e": device(1), "d": device(2)}))
+            await site.change(swapped, "restart")
+        assert (await site.connect()).values("t/e/a") == site.series(1000)
+
+    play(story)

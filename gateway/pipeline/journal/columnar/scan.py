@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 import msgspec
 import zstandard
 
-from gateway.core.past_points import PastPoint
+from gateway.core.past_points import PastPoint, removals_of
 from gateway.core.point import Point
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File
@@ -174,6 +174,7 @@ class ColumnarScan:
             and entry.last <= upto
             and hourly.spans.is_on_hours(entry.low_ns, entry.high_ns)
             and not self._is_corrected(entry)
+            and not (entry.values and _has_removal(selected))
         )
         extents = (entry.outline, entry.values) if is_summarised else (entry.values,)
         for extent in filter(None, extents):
@@ -291,6 +292,12 @@ class ColumnarScan:
     def _gap(self, gap: StoredGap) -> Gap:
         key = (*gap.after, _GAP_ROW)
         return Gap(key=key, from_ns=gap.from_ns, to_ns=gap.to_ns, why=GapReason.DAMAGED, lane=self._lane)
+
+
+def _has_removal(selected: SelectedSlab) -> bool:
+    """Return whether one of the tags was removed within a slab. Its hourly aggregates ignore that."""
+    low_ns, high_ns = selected.entry.low_ns, selected.entry.high_ns
+    return any(low_ns <= at_ns < high_ns for _, point in selected.columns for at_ns in removals_of(point))
 
 
 def _slices(slab: Slab, columns: SelectedColumns, after: Position, upto: Position) -> Iterator[Series]:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from bisect import bisect_right
+from collections.abc import Callable, Iterable
+from itertools import pairwise
 
+from gateway.core.past_points import removals_of
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.buckets import Track
 from gateway.pipeline.journal.columnar.runs import runs_of
@@ -17,7 +20,7 @@ def feed_series(series: Series, distinct: DuplicateFilter, track_for: Callable[[
     slab, number, point = series.slab, series.number, series.point
     column = slab.columns[number]
     times = slab.times_ns(column, series.start, series.stop)
-    for start, stop in runs_of(column, series.start, series.stop):
+    for start, stop in _runs(series):
         for index in range(start, stop):
             (sample,) = slab.samples(number, point, (index,))
             track = track_for(sample)
@@ -43,6 +46,19 @@ def feed_series(series: Series, distinct: DuplicateFilter, track_for: Callable[[
             elided = {at - index: part for at, part in column.elided.items() if index <= at < stop}
             track.add_run(Run(run_times, column.values[index:stop], elided), last)
             break
+
+
+def _runs(series: Series) -> Iterable[tuple[int, int]]:
+    """Return the runs of a series. One also ends where the tag was removed, except within an aggregate."""
+    column = series.slab.columns[series.number]
+    runs = runs_of(column, series.start, series.stop)
+    if not (removals_ns := removals_of(series.point)):
+        return runs
+    received = series.slab.records.received_ns
+    times = [received[record] for record in column.records[series.start : series.stop]]
+    cuts = {series.start + bisect_right(times, at_ns) for at_ns in removals_ns}
+    starts = {start for start, _ in runs} | {cut for cut in cuts if cut - 1 not in column.elided}
+    return pairwise(sorted({*starts, series.stop}))
 
 
 def _is_current(held: Sample | None, sample: Sample) -> bool:

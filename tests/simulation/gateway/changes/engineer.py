@@ -69,7 +69,9 @@ class Engineer(Part):
                 await self._console("POST", "apply", {"files": {FILE: text}, "confirm_s": 3600})
                 self._confirmed = before
             except RejectedError as error:
-                if how == "form" and not before.moved:
+                # a form does not know the names of entries that were removed earlier
+                is_reuse = edit[0] == "add" and "reused names" in str(error)
+                if how == "form" and not (before.moved or is_reuse):
                     raise
                 self._expect_rejection(text, str(error))
         await self._console("DELETE", "draft")
@@ -190,9 +192,20 @@ class Engineer(Part):
             await self.world.start(after_s=1)
 
     def _expect_rejection(self, text: str, error: str) -> None:
-        assert self._moved(SiteFile(text)), error
+        is_justified = self._reuses_identity if "reused names" in error else self._moved
+        assert is_justified(SiteFile(text)), error
         assert "address" in error, error
         self.world.note(self.name, "rightly rejected")
+
+    def _reuses_identity(self, file: SiteFile) -> bool:
+        """Return whether a pump or field point gets an identity that another has had."""
+        earlier = {item for note in self.trace.noted("edition") for item in note.data.points.items()}
+        return any(
+            point[0] != other[0] or (point != other and tag.identity == before.identity)
+            for point, tag in file.points.items()
+            for other, before in earlier
+            if tag.identity.partition("/")[0] == before.identity.partition("/")[0]
+        )
 
     def _moved(self, file: SiteFile) -> dict[tuple[str, str], str]:
         expected = self.edition.known if self.edition else {}
