@@ -21,6 +21,7 @@ def outline_of(site: Site, devices: Iterable[str] | None = None) -> Outline:
     return Outline(
         links=tuple([link_entry(spec, site.devices) for spec in site.links.values()]),
         devices={name: _device(site, site.devices[name]) for name in names},
+        ports={name: port for name, spec in site.links.items() if spec.is_server and (port := _port(spec))},
     )
 
 
@@ -33,6 +34,12 @@ def link_entry(spec: LinkSpec, devices: Mapping[str, DeviceSpec]) -> Entry:
     address = model.field_address()  # stored as a digest, because a URL may contain a secret
     digest = hashlib.sha256(f"{spec.driver} {spec.is_server} {address}".encode()).hexdigest()[:16]
     return Entry(spec.name, uid, address and digest)
+
+
+def _port(spec: LinkSpec) -> str:
+    port = getattr(getattr(spec.model, "listen", None), "port", 0)
+    transport = "udp" if getattr(spec.model, "transport", "") == "udp" else "tcp"
+    return f"{spec.driver} {transport} {port}" if port else ""
 
 
 def _device(site: Site, spec: DeviceSpec) -> DeviceOutline:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from functools import cached_property
 from typing import Final
@@ -35,6 +36,7 @@ class Outline(msgspec.Struct, frozen=True, kw_only=True):
 
     links: tuple[Entry, ...] = ()  # including the servers
     devices: dict[str, DeviceOutline] = {}
+    ports: dict[str, str] = {}  # the protocol and port of each server that listens on one
 
     def tag(self, name: str) -> TagOutline | None:
         """Return the tag `device/tag`, or None if there is none."""
@@ -48,7 +50,7 @@ class Succession:
     def __init__(self, old: Outline, new: Outline) -> None:
         self.old: Final = old
         self.new: Final = new
-        self.links: Final = match(old.links, new.links)
+        self.links: Final = match(_links(old, new), _links(new, old))
 
     @cached_property
     def devices(self) -> dict[str, str]:
@@ -136,6 +138,13 @@ class Succession:
     def _new_field_points(self) -> Iterator[tuple[str, str]]:
         for name, device in self.new.devices.items():
             yield from _field_points(name, device, self._new_place(device))
+
+
+def _links(side: Outline, other: Outline) -> list[Entry]:
+    """Return the links of one side. A server that has a port to itself on both sides is addressed by that."""
+    here, there = Counter(side.ports.values()), Counter(other.ports.values())
+    ports = {name: port for name, port in side.ports.items() if here[port] == there[port] == 1}
+    return [link._replace(address=ports[link.name]) if link.name in ports else link for link in side.links]
 
 
 def _has_tag(device: DeviceOutline, identity: str) -> bool:

@@ -10,8 +10,10 @@ from gateway.api.ports import Ports
 from gateway.core.change_plan import Change, Consequence
 from gateway.pipeline.commands.override_changes import override_consequences
 from gateway.pipeline.delivery.change_review import backlog_consequences
+from gateway.pipeline.delivery.served.changed_values import served_value_consequences
 from gateway.pipeline.delivery.served.consequences import served_consequences
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.plan.bridge_changes import bridge_consequences
 from gateway.pipeline.plan.calculation_changes import calculation_consequences
 from gateway.pipeline.plan.limit_changes import limit_consequences, stored_value_consequences
 from gateway.pipeline.plan.retained_changes import retained_consequences
@@ -25,6 +27,8 @@ Owner: TypeAlias = Callable[[Change], Iterable[Consequence]]
 def owners(core: Core, ports: Ports) -> Iterator[tuple[str, Owner]]:
     """Yield each owner, with the name under which its failure is reported."""
     yield "served addresses", partial(served_consequences, core.addresses, core.deliveries)
+    yield "served values", served_value_consequences
+    yield "bridges", bridge_consequences
     yield "backlogs", partial(backlog_consequences, core.deliveries)
     yield "history", partial(history_consequences, ports.host(Journal))
     yield "retained topics", retained_consequences

@@ -17,13 +17,13 @@ from gateway.core.conflict_resolution import CLOUD_SITE_PREFIX, is_gateway, is_s
 from gateway.core.point import ValueType
 from gateway.core.replica import Change
 from gateway.features.shadows.cloud_protocols import TWIN_INTEGERS, CloudProtocol, Section
+from gateway.features.shadows.meanings import KNOWN
 from gateway.features.shadows.shadow import Shadow
 from gateway.features.shadows.writer import MISSED
 
 QUALITY: Final = "_quality"  # no tag's name starts with an underscore
 DELTA: Final = "_delta"
 OVERRIDDEN: Final = "the desired value was changed or discarded at the gateway"
-_KNOWN: Final = "cloud/"
 
 
 class CloudShadow:
@@ -49,8 +49,8 @@ class CloudShadow:
 
     def known_keys(self) -> list[str]:
         """Return the keys for which the cloud was last known to have a desired value."""
-        paths = [path for path in self.shadow.side.replica if path.startswith(_KNOWN)]
-        return [self._protocol.key(path.removeprefix(_KNOWN)) for path in paths]
+        paths = [path for path in self.shadow.side.replica if path.startswith(KNOWN)]
+        return [self._protocol.key(path.removeprefix(KNOWN)) for path in paths]
 
     def is_changed(self, key: str, value: Any, at_ms: int | None) -> bool:
         """Return whether a desired value in a complete document was set since the gateway last saw it."""
@@ -62,7 +62,7 @@ class CloudShadow:
     def confirm(self, key: str, value: Any, at_ms: int | None) -> None:
         """Record the cloud's desired value of a tag, without acting on it."""
         known = () if value is None else (Change("cloud", at_ms or 0, value),)
-        self.shadow.side.replica.replace(_KNOWN + self._protocol.tag(key), known)
+        self.shadow.side.replica.replace(KNOWN + self._protocol.tag(key), known)
 
     def adopt(
         self, key: str, value: Any, *, at_ms: int | None, version: int, reported: Section | None
@@ -106,7 +106,7 @@ class CloudShadow:
         return value
 
     def _known(self, tag: str) -> Change | None:
-        return next(iter(self.shadow.side.replica.changes(_KNOWN + tag)), None)
+        return next(iter(self.shadow.side.replica.changes(KNOWN + tag)), None)
 
     def _local_change(self, tag: str) -> Change | None:
         """Return the gateway's change of a desired value, if the cloud does not have it."""

@@ -18,6 +18,7 @@ from gateway.core.tasks import Launch
 from gateway.core.written_values import WrittenValues
 from gateway.features.shadows.messages import DesiredChange, ShadowMessageError
 from gateway.features.shadows.other_side import PeerSync
+from gateway.features.shadows.owners import DeviceReplicas
 from gateway.features.shadows.plan import PlannedShadow
 from gateway.features.shadows.shadow import Shadow, to_json_value
 from gateway.features.shadows.views import ShadowTopic
@@ -70,14 +71,16 @@ class DeviceShadows:
         self.lag: Final = 0  # shadows never hold back a reader
         self.is_replaying: Final = False
 
-    def set(self, planned: Iterable[PlannedShadow], sides: Mapping[str, PeerSync], *, is_sure: bool) -> None:
-        """Set the shadows to share. `sides` is by `PlannedShadow.key`. For `is_sure`, see `Shadow`."""
+    def set(self, planned: Iterable[PlannedShadow], replicas: DeviceReplicas, *, is_sure: bool) -> None:
+        """Set the shadows to share. For `is_sure`, see `Shadow`."""
         previous, self._shadows = {shadow.side: shadow for shadow in self._shadows.values()}, {}
         for plan in planned:
-            topic, side = ShadowTopic(plan.uplink, plan.topic), sides[plan.key]
+            topic, side = ShadowTopic(plan.uplink, plan.topic), replicas.sides[plan.key]
             shadow = previous.get(side)
             if shadow is None or shadow.device != plan.device:
-                shadow = Shadow(plan.device, side, plan.tags, is_sure=is_sure)
+                shadow = Shadow(
+                    plan.device, side, plan.tags, is_sure=is_sure, meanings=replicas.meanings[plan.key]
+                )
                 side.on_connected()
             shadow.set_tags(plan.tags)
             self._shadows[topic] = shadow
@@ -108,7 +111,11 @@ class DeviceShadows:
 
     def each_second(self) -> None:
         """Recheck the shadows whose desired values may have become due or expired."""
+        now_ms = self._now_ms() if self._clock.is_synchronised() else None
         for topic, shadow in self._shadows.items():
+            if now_ms is not None and shadow.meanings.limit_times(now_ms):
+                self._save(True)
+                self.touch(topic)
             if self._writer.is_waiting(shadow) or shadow.has_deadband_delta:
                 self.touch(topic)
 
@@ -137,7 +144,9 @@ class DeviceShadows:
         value = to_json_value(command.value if result.value is None else result.value)
         shadow = self._shadows[topic]
         desired = shadow.desired_value(command.tag)
-        if desired is None or desired.choices or desired.value != value:
+        was_withheld = bool(shadow.withheld_reason(command.tag))
+        shadow.meanings.assign(command.tag, [value])
+        if desired is None or desired.choices or desired.value != value or was_withheld:
             shadow.set_desired(command.tag, value, self._now_ms())
             self._save(True)
         self._writer.mark_written(shadow, command.tag)

@@ -17,6 +17,8 @@ FEATURE: Final = Feature(
         )
     },
     compile="plan:PLANNER",
+    change_facts="changes:facts",
+    change_plan="changes:consequences",
     routes={"/v1/shadow": "api:routes", "/v1/configuration": "change_requests:routes"},
     managed_files="managed_files:managed_files",
     files=Files(

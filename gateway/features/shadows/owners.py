@@ -10,6 +10,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final
 
 from gateway.core.conflict_resolution import BothChanged, ResolvedValue, read, write
+from gateway.core.write_meaning import WriteMeaning
+from gateway.features.shadows.meanings import DesiredMeanings
 from gateway.features.shadows.other_side import PeerSync, SavedSide
 from gateway.features.shadows.plan import PlannedShadow
 from gateway.features.shadows.storage import DetachedValue, Owner, SavedShadows
@@ -27,12 +29,13 @@ class DeviceReplicas:
         self.sides: Final = {
             key: restore(side) for key, side in saved.sides.items() if key not in saved.files
         }
+        self.meanings: Final = {key: DesiredMeanings(saved.meanings.get(key, {})) for key in self.sides}
         self.owners: Final = dict(saved.owners)
         self.detached: Final = dict(saved.detached)
         self._plans: dict[str, PlannedShadow] = {}
 
-    def apply(self, plans: Iterable[PlannedShadow], now_ms: int) -> None:
-        """Give each plan a replica, with the desired values of its tags."""
+    def apply(self, plans: Iterable[PlannedShadow], now_ms: int, *, since_ms: int) -> None:
+        """Give each plan a replica, with the desired values of its tags. `since_ms` dates new meanings."""
         self._plans = {plan.key: plan for plan in plans}
         places = {
             identity: (plan, tag)
@@ -44,15 +47,28 @@ class DeviceReplicas:
             self._detach(key, places, now_ms)
         for key, plan in self._plans.items():
             if key not in self.sides:
-                self.sides[key] = self._restore(None)
+                self.sides[key], self.meanings[key] = self._restore(None), DesiredMeanings({})
             self.owners[key] = plan.owner
             if plan.owner == Owner(key):
                 del self.owners[key]
             rules = {_DESIRED + tag: synced.both_changed for tag, synced in plan.tags.items()}
             self.sides[key].set_policies(rules, now_ms)
+            replica = self.sides[key].replica
+            for tag, synced in plan.tags.items():
+                if synced.meaning is not None:
+                    self.meanings[key].configure(replica, tag, synced.both_changed, synced.meaning, since_ms)
         for identity in sorted(self.detached.keys() & places.keys()):
             self._attach(self.detached.pop(identity), *places[identity])
         self._drop_unused_replicas()
+
+    def accepted(self) -> dict[str, WriteMeaning | None]:
+        """Return the meaning for which each desired value was set, by identity."""
+        found = {identity: value.meaning for identity, value in self.detached.items()}
+        for key, plan in self._plans.items():
+            for tag in filter(plan.tags.__contains__, self._desired(key)):
+                replica, rule = self.sides[key].replica, plan.tags[tag].both_changed
+                found[plan.owner.identity(tag)] = self.meanings[key].accepted_for(replica, tag, rule)
+        return found
 
     def discard(self, identities: Collection[str]) -> None:
         """Delete detached values."""
@@ -66,6 +82,7 @@ class DeviceReplicas:
         shadows.update(identity.rpartition(" ")[0] for identity in self.detached)
         for key in [key for key in self.sides if self.owners.get(key, Owner(key)).shadow not in shadows]:
             del self.sides[key]
+            del self.meanings[key]
             self.owners.pop(key, None)
 
     def _desired(self, key: str) -> Iterator[str]:
@@ -90,18 +107,21 @@ class DeviceReplicas:
                 rule = target.tags[name].both_changed
             rule = side.policy(path, rule)
             if identity and (value := read(side.replica, path, rule)) is not None:
-                self.detached[identity] = _detached(value)
+                self.detached[identity] = _detached(
+                    value, self.meanings[key].accepted_for(side.replica, tag, rule)
+                )
             write(side.replica, path, None, rule, now_ms)
 
     def _attach(self, value: DetachedValue, plan: PlannedShadow, tag: str) -> None:
         replica, path, rule = self.sides[plan.key].replica, _DESIRED + tag, plan.tags[tag].both_changed
         if (current := read(replica, path, rule)) is not None and current.at_ms >= value.at_ms:
             return
+        self.meanings[plan.key].assign(tag, value.choices, value.meaning)
         for index, choice in enumerate(value.choices):
             site = f"{RENAMED}{index + 1}-{replica.site}"
             write(replica, path, choice, rule, value.at_ms, site=site, decides=not index)
 
 
-def _detached(value: ResolvedValue) -> DetachedValue:
+def _detached(value: ResolvedValue, meaning: WriteMeaning | None) -> DetachedValue:
     choices = [None if change.is_removed else change.value for change in value.choices]
-    return DetachedValue(choices or [value.value], value.at_ms)
+    return DetachedValue(choices or [value.value], value.at_ms, meaning)

@@ -7,8 +7,10 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.field_points import FieldPoints
 from gateway.config.model import uid_of
 from gateway.config.site import Site
+from gateway.config.write_meanings import write_meaning
 from gateway.core.conflict_resolution import BothChanged
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout
@@ -56,7 +58,7 @@ class SyncPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
     """Return the plan of shadows and folders, with the stream of values that the service subscribes to."""
-    index = LayoutIndex(layouts)
+    index, field_points = LayoutIndex(layouts), FieldPoints(site)
     columns: dict[Layout, set[int]] = {}
     shadows: list[PlannedShadow] = []
     folders: list[PlannedFolder] = []
@@ -81,6 +83,7 @@ def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
                 both_changed=synced.model.both_changed,
                 within_ns=synced.model.within_ns,
                 is_led=synced.model.when == "leading",
+                meaning=write_meaning(field_points, layout.points[column]),
             )
         uids, names = site.devices[spec.device].uids, {"site": site.site, "gateway": site.name}
         first_topic = shadow_topic(spec.points[0].model, names, uids.device or spec.device)

@@ -38,6 +38,7 @@ from gateway.features.shadows.cluster import ClusterExchange
 from gateway.features.shadows.config import CLUSTER, shadows_of
 from gateway.features.shadows.devices import DeviceShadows
 from gateway.features.shadows.folders import SharedFolders
+from gateway.features.shadows.meanings import UNDATED_MS
 from gateway.features.shadows.messages import DesiredChange, ShadowMessageError, decode
 from gateway.features.shadows.other_side import PeerSync, SavedSide
 from gateway.features.shadows.owners import DeviceReplicas
@@ -169,6 +170,7 @@ class SyncService(FlowService[SyncPlan]):
             self._devices, commands, now_ms=self._now_ms, launch=launch, folders=self._folders
         )
         self.on_command_result: Final = self._devices.on_command_result
+        self.accepted_meanings: Final = self._replicas.accepted
         self._is_open = False
         self._to_acknowledge: list[Callable[[], None]] = []
         self._is_saving = False
@@ -208,10 +210,11 @@ class SyncService(FlowService[SyncPlan]):
             if uplink not in self._senders and uplink != CLUSTER:
                 self._senders[uplink] = ShadowSender(uplink, publish=self._publish, launch=self._launch)
         self._set_folders(section.folders)
-        self._replicas.apply(section.shadows, self._now_ms())
+        since_ms = self._now_ms() if self._clock.is_synchronised() else UNDATED_MS
+        self._replicas.apply(section.shadows, self._now_ms(), since_ms=since_ms)
         if self._ownerless is not None:
             self._ownerless.report("desired values", self._replicas.detached, self._discard)
-        self._devices.set(section.shadows, self._replicas.sides, is_sure=self._saved.is_complete)
+        self._devices.set(section.shadows, self._replicas, is_sure=self._saved.is_complete)
         in_cloud = {ShadowTopic(plan.uplink, plan.topic) for plan in section.shadows if plan.is_in_cloud}
         self._clouds.set({topic: shadow for topic, shadow in self._devices.shadows() if topic in in_cloud})
         return [(section.stream, (self._devices,))]
@@ -402,6 +405,7 @@ class SyncService(FlowService[SyncPlan]):
             files={keys[topic]: contents for topic, contents in self._folders.last_scan().items()},
             owners=dict(replicas.owners),
             detached=dict(replicas.detached),
+            meanings={key: paths for key, item in replicas.meanings.items() if (paths := item.to_saved())},
         )
 
     def _request_save(self, is_urgent: bool) -> None:  # noqa: FBT001 - as `DeviceShadows` says

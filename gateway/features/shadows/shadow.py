@@ -12,6 +12,8 @@ from gateway.core.conflict_resolution import BothChanged, ResolvedValue, is_gate
 from gateway.core.point import Point, Value
 from gateway.core.quality import GOOD, Quality, is_good, of_value
 from gateway.core.replica import ReplicaUpdate
+from gateway.core.write_meaning import WriteMeaning, meaning_change
+from gateway.features.shadows.meanings import DesiredMeanings
 from gateway.features.shadows.messages import ALL_DESIRED, DesiredChange
 from gateway.features.shadows.other_side import PeerSync
 from gateway.pipeline.translate.command_value import InvalidPayloadError, value_from_json
@@ -28,6 +30,7 @@ class SyncedTag(msgspec.Struct, frozen=True, kw_only=True):
     both_changed: BothChanged = "newest"
     within_ns: int = 10_000_000_000  # maximum age of a desired value that is written automatically
     is_led: bool = False  # only the cluster leader writes the tag
+    meaning: WriteMeaning | None = None
 
 
 class PendingDesired(msgspec.Struct, frozen=True):
@@ -50,7 +53,13 @@ class Shadow:
     """
 
     def __init__(
-        self, device: str, side: PeerSync, tags: Mapping[str, SyncedTag], *, is_sure: bool = True
+        self,
+        device: str,
+        side: PeerSync,
+        tags: Mapping[str, SyncedTag],
+        *,
+        is_sure: bool = True,
+        meanings: DesiredMeanings | None = None,
     ) -> None:
         """Create the shadow.
 
@@ -58,6 +67,7 @@ class Shadow:
         """
         self.device: Final = device
         self.side: Final = side
+        self.meanings: Final = meanings or DesiredMeanings({})
         self.tags = tags
         self.tags_to_resend = set[str]() if is_sure else set(tags)
         self._readings: dict[str, tuple[Value, Quality]] = {}
@@ -170,12 +180,22 @@ class Shadow:
             if (current := self.desired_value(tag)) is not None:
                 yield tag, current
 
+    def withheld_reason(self, tag: str) -> str:
+        """Return why a shared tag's desired value is not valid in this configuration, or "" if it is."""
+        accepted = self.meanings.accepted_for(self.side.replica, tag, self._rule(tag))
+        change = meaning_change(accepted, self.tags[tag].meaning)
+        remedy = f"discard it, or confirm it as {self.device}/{tag}=VALUE"
+        return change and f"set before a configuration change in which {change}: {remedy}"
+
     def differences(self, device_has: Callable[[str, Value], bool | None]) -> Iterator[PendingDesired]:
         """Yield the desired values that the device may not have. For `device_has`, see `WrittenValues`.
 
         A value that was reached stays so while the device's value is unknown. Otherwise the shadow would undo
         a command from another source while it is in progress.
         """
+        for tag in self.meanings.marked:
+            if tag in self.tags:
+                self.meanings.drop_replaced(self.side.replica, tag, self._rule(tag))
         for tag, current in self.desired():
             choices = tuple([None if change.is_removed else change.value for change in current.choices])
             pending = PendingDesired(tag, current.value, current.at_ms, current.site, choices=choices)
@@ -196,7 +216,7 @@ class Shadow:
                     self._reached[tag] = version
                 else:
                     self._reached.pop(tag, None)
-                    reason = "" if synced.point.writable else READ_ONLY
+                    reason = self.withheld_reason(tag) if synced.point.writable else READ_ONLY
                     yield msgspec.structs.replace(pending, target=target, fault=reason)
 
     def reason(self, tag: str) -> str:

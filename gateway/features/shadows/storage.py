@@ -7,8 +7,10 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.core.write_meaning import WriteMeaning
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
+from gateway.features.shadows.meanings import PathMeaning
 from gateway.features.shadows.other_side import SavedSide
 
 FILE: Final = "shadows"
@@ -32,6 +34,7 @@ class DetachedValue(msgspec.Struct, frozen=True):
 
     choices: list[Any]  # several if an operator must choose
     at_ms: int
+    meaning: WriteMeaning | None = None
 
 
 class SavedShadows(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -44,6 +47,7 @@ class SavedShadows(msgspec.Struct, frozen=True, omit_defaults=True):
     files: dict[str, dict[str, Any]] = {}
     owners: dict[str, Owner] = {}  # only where a `uid` is involved
     detached: dict[str, DetachedValue] = {}  # by `Owner.identity`
+    meanings: dict[str, dict[str, PathMeaning]] = {}  # by key of `sides` and writable tag
 
 
 class ShadowStorage:

@@ -166,6 +166,8 @@ class ShadowPages:
                     f"conflicting desired values, {' and '.join(values)}: choose one, for "
                     f"example {name}={values[0]}"
                 )
+            if reason := shadow.withheld_reason(tag):
+                return reason
             value = desired.value
         try:
             target = value_from_json(shadow.tags[tag].point, value)

@@ -17,7 +17,7 @@ from gateway.core.point import Value
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
 from gateway.core.written_values import WrittenValues
-from gateway.features.shadows.shadow import PendingDesired, Shadow, to_json_value
+from gateway.features.shadows.shadow import PendingDesired, Shadow, SyncedTag, to_json_value
 from gateway.pipeline.translate.command import ParsedCommand
 
 DONE: Final = frozenset({Outcome.SENT, Outcome.VERIFIED})
@@ -180,7 +180,7 @@ class DesiredWriter:
         attempt.is_running = True
         attempt.count += 1
         self._running += 1
-        self._launch("desired value", self._write(shadow, pending, attempt, issuer, within_ns))
+        self._launch("desired value", self._write(shadow, pending, attempt, issuer, shadow.tags[pending.tag]))
         return attempt.reason
 
     def _check_after_write(self, device: str, pending: PendingDesired, attempt: _WriteAttempt) -> str:
@@ -196,9 +196,12 @@ class DesiredWriter:
         return "the value was written, but the device now reports a different one"
 
     async def _write(
-        self, shadow: Shadow, pending: PendingDesired, attempt: _WriteAttempt, issuer: str, within_ns: int
+        self, shadow: Shadow, pending: PendingDesired, attempt: _WriteAttempt, issuer: str, synced: SyncedTag
     ) -> None:
-        if shadow.tags[pending.tag].is_led and not await self._leads():
+        is_follower = synced.is_led and not await self._leads()
+        if (
+            is_follower or shadow not in self._attempts or shadow.tags.get(pending.tag) != synced
+        ):  # or reloaded
             attempt.is_running = False
             attempt.count -= 1
             self._running -= 1
@@ -215,7 +218,9 @@ class DesiredWriter:
             reply_topic=None,
         )
         try:
-            result = await self._commands.execute(command, issuer=issuer, policy=Policy(ttl_ns=within_ns))
+            result = await self._commands.execute(
+                command, issuer=issuer, policy=Policy(ttl_ns=synced.within_ns)
+            )
         finally:
             attempt.is_running = False
             self._running -= 1

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final
+from typing import Final, TypeAlias
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.bounded import Bound, Level
@@ -21,6 +21,7 @@ from gateway.core.quality import COMM_LOST, STALE, Quality
 from gateway.core.service import ServiceHealth
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
+from gateway.core.write_meaning import WriteMeaning
 from gateway.pipeline.bridges.active_route import EDGES_MAX, ActiveRoute, Report
 from gateway.pipeline.bridges.backlog import CURRENT_NS, Backlog
 from gateway.pipeline.bridges.comparison import Comparison, DeviceHas, Read
@@ -42,6 +43,11 @@ WAITING: Final = Bound(
     beyond="a newer value replaces the queued ones",
     lost="replaced",
 )
+_Ends: TypeAlias = tuple[str, str, WriteMeaning | None]
+
+
+def _ends(route: Route) -> _Ends:
+    return route.source.name, route.target.name, route.meaning
 
 
 class Bridges(FlowService[BridgePlan]):
@@ -61,7 +67,7 @@ class Bridges(FlowService[BridgePlan]):
         self._lanes: dict[str, Lane] = {}
         self._columns: dict[str, dict[Layout, dict[int, tuple[ActiveRoute, ...]]]] = {}
         self._unreachable: set[ActiveRoute] = set()  # targets whose last reading is comm-lost
-        self._unwritten: list[tuple[str, str, Value]] = []  # source, target and value of replaced routes
+        self._unwritten: list[tuple[_Ends, Value]] = []  # the last queued values of replaced routes
         self.active_routes: dict[Route, ActiveRoute] = {}
         self.lag: Final = 0  # a bridge never applies backpressure to readers
         self.is_replaying: Final = False  # a bridge never replays from disk
@@ -93,7 +99,7 @@ class Bridges(FlowService[BridgePlan]):
         """Return whether a new route gets its source's current value. A reload by itself switches nothing."""
         value, code = route.convert(reading.value, reading.quality)
         if route.kind is TargetKind.SWITCH:
-            return (route.source.name, route.target.name, value) in self._unwritten
+            return (_ends(route), value) in self._unwritten
         if route.kind is TargetKind.DOUBLE:  # otherwise the next change would count as the first state
             return not route.corrects_first_state(code)
         return True
@@ -160,11 +166,12 @@ class Bridges(FlowService[BridgePlan]):
             for bridge in bridges
         }
         self._unwritten = []
+        remaining = set(map(_ends, self.active_routes))
         for route, active in previous.items():
             if route not in self.active_routes:
                 if active.queue:
-                    self._unwritten.append((route.source.name, route.target.name, active.queue[-1].value))
-                    if not route.kind.is_repeatable:
+                    self._unwritten.append((_ends(route), active.queue[-1].value))
+                    if not route.kind.is_repeatable or (remaining and _ends(route) not in remaining):
                         facts = {"bridge": active.name, "commands": len(active.queue)}
                         _log.warning("bridge changed or stopped: waiting commands are not sent", extra=facts)
                 active.quality_route = None

@@ -12,6 +12,7 @@ from gateway.core.conversion import Conversion
 from gateway.core.point import INTERNAL_PREFIX, NUMBER_TYPES, Layout, Point, Value, ValueType
 from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, PointKind
 from gateway.core.quality import LEVEL_MASK, Quality, of_value
+from gateway.core.write_meaning import WriteMeaning
 from gateway.pipeline.flow.hub import Stream
 
 TARGET_STREAM: Final = "bridge targets"
@@ -48,6 +49,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
 
     source: Point
     target: Point
+    meaning: WriteMeaning | None = None  # of the target; a reload that changes it replaces the route
     kind: TargetKind = TargetKind.SET_POINT
     command_kind: PointKind = PointKind.MEASUREMENT  # the meaning of the values that the target accepts
     conversion: Conversion | None = None

@@ -23,6 +23,7 @@ from gateway.core.command import (
 from gateway.core.conversion import step_operation
 from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandTarget, ValidatingTarget
+from gateway.core.write_meaning import meaning_change
 from gateway.pipeline.commands.checks import (
     Queue,
     Rejection,
@@ -69,7 +70,16 @@ class Admission:
         self.queues: Final = PointQueues()
 
     def use_points(self, points: Mapping[str, Writable]) -> None:
-        """Replace the points, keyed by name."""
+        """Replace the points, keyed by name. Commands that wait are rejected if their meaning changes."""
+
+        def check(target: str) -> Rejection | None:
+            old, new = self.points.get(target), points.get(target)
+            if old is None or new is None or not (change := meaning_change(old.meaning, new.meaning)):
+                return None
+            return rejection(f"{target}: accepted before a reload in which {change}", RefusalCause.VALUE)
+
+        self.queues.mark_outdated(check)
+        self._selections.mark_outdated(check)
         self.points = points
         self._last_ns = {name: last for name, last in self._last_ns.items() if name in points}
 
@@ -202,6 +212,7 @@ class Admission:
         within_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
         return (
             await self.queues.wait(queue_entry, within_ns=within_ns)
+            or queue_entry.outdated
             or self.check_target_and_value(command, route)
             or self.check_online(command, is_queued=True)
         )

@@ -26,6 +26,7 @@ from gateway.core.point import Point, Value, ValueType
 from gateway.core.point_kind import STEP_CODES, PointKind, PointTraits
 from gateway.core.ports import RoundingTarget
 from gateway.core.role import Role
+from gateway.core.write_meaning import WriteMeaning
 
 CLOCK_SKEW_NS_MAX: Final = 2_000_000_000  # how far in the future an issue time may be
 _SINGLE_PRECISION: Final = 2.0**-22  # relative error of a float32 in its shortest decimal form
@@ -76,6 +77,7 @@ class Writable(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     role: Role = Role.OPERATOR  # minimum role of a user who may write it
     traits: PointTraits | None = None  # None: they follow from the point's type
     has_strict_enum: bool = False  # only values with a label are accepted
+    meaning: WriteMeaning | None = None
 
     @property
     def command_kind(self) -> PointKind:

@@ -85,7 +85,7 @@ class Execution:
                 return rejected
         await self._ledger.accept(command)
         self._admission.record_acceptance(command)
-        if (late := self._admission.recheck_after_audit(command)) is not None:
+        if (late := queue_entry.outdated or self._admission.recheck_after_audit(command)) is not None:
             return late
         if not queue_entry.waits_for:
             on_progress(command.result(Outcome.ACCEPTED))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -41,6 +42,7 @@ class QueueEntry(msgspec.Struct, eq=False):
     waits_for: str = ""  # id of the preceding command; "" if it started immediately
     is_counted: bool = True  # counts against `IN_PROGRESS_MAX`
     has_response: bool = True  # as in `Arrival`
+    outdated: Rejection | None = None  # set if a reload has changed what its value means
 
     @property
     def has_started(self) -> bool:
@@ -143,6 +145,12 @@ class PointQueues:
                 older = _replaceable(entries, entry.command, Queue.EVERY, has_response=False)
                 _supersede(entries, older, entry.command)
                 return timeout_s
+
+    def mark_outdated(self, check: Callable[[str], Rejection | None]) -> None:
+        """Store `check(target)` in each entry. It has no effect on a command that the driver has."""
+        for target, entries in self._by_target.items():
+            for entry in entries:
+                entry.outdated = entry.outdated or check(target)
 
     def is_queued(self, target: str, issuer: str) -> bool:
         """Return whether a command of this issuer is waiting for the target."""

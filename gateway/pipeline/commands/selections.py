@@ -42,6 +42,7 @@ class OpenSelection(msgspec.Struct, eq=False):
     route: CommandTarget
     over: asyncio.Future[None]
     until_ns: int = 0  # monotonic
+    outdated: Rejection | None = None  # set if a reload has changed what its value means
 
 
 class Selections:
@@ -81,7 +82,12 @@ class Selections:
         if command.action != first.action:
             reason = f"{command.target} was selected for {first.action}, found {command.action}"
             return rejection(reason, RefusalCause.NOT_SELECTED)
-        return None
+        return selected.outdated
+
+    def mark_outdated(self, check: Callable[[str], Rejection | None]) -> None:
+        """Reject the operation of each selection for which `check(target)` returns a rejection."""
+        for target, selected in self._by_target.items():
+            selected.outdated = selected.outdated or check(target)
 
     def is_full(self) -> bool:
         """Return whether the selection limit is reached, and count a rejection if it is."""

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
+from gateway.config.field_points import FieldPoints
 from gateway.config.site import Site
+from gateway.config.write_meanings import write_meaning
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout
 from gateway.core.role import Role
@@ -20,6 +22,7 @@ class Writables(Mapping[str, Writable]):
 
     def __init__(self, site: Site, layouts: Sequence[Layout]) -> None:
         self._devices: Final = site.devices
+        self._field_points: Final = FieldPoints(site)
         self._layouts: Final = layouts
         self._index: Final = LayoutIndex(layouts)
         exposed = (exposed_point for rule in site.expose for exposed_point in rule.points)
@@ -56,6 +59,7 @@ class Writables(Mapping[str, Writable]):
             role=Role.of(write.role),
             traits=model.traits(),
             has_strict_enum=write.enum == "strict",
+            meaning=write_meaning(self._field_points, point),
         )
 
     def __iter__(self) -> Iterator[str]:

@@ -7,11 +7,15 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+import msgspec
+
 from gateway.config.bridge_types import is_impulse, is_operated, kind_problem, state_conversion
 from gateway.config.bridges import DeviceBridge
 from gateway.config.calculated import CalculatedTag
+from gateway.config.field_points import FieldPoints
 from gateway.config.site import BridgedPoint, BridgeRule, DeviceSpec, ExposedPoint, Site
 from gateway.config.tag import Tag
+from gateway.config.write_meanings import write_meaning
 from gateway.core import quality as q
 from gateway.core.driver import CompiledLink
 from gateway.core.errors import Problem
@@ -45,7 +49,7 @@ def compile_bridges(
     problems: list[Problem] = []
     inverses = _inverses(site, problems)
     problems += _cycle_problems(site, virtual)
-    layout_index = LayoutIndex(layouts)
+    layout_index, field_points = LayoutIndex(layouts), FieldPoints(site)
     streams: list[Stream] = []
     bridges: list[Bridge] = []
     for rule in site.bridge:
@@ -55,7 +59,7 @@ def compile_bridges(
             if (location := layout_index.find_point(point.source.name)) is not None:
                 layout, column = location
                 routes.setdefault(layout, {}).setdefault(column, []).append(
-                    route_of(site, links, rule, point)
+                    _with_meaning(route_of(site, links, rule, point), field_points)
                 )
         columns = {layout: tuple(sorted(by_column)) for layout, by_column in routes.items()}
         name = bridge_name(rule)
@@ -64,6 +68,11 @@ def compile_bridges(
         )
         bridges.append(Bridge(name, routes))
     return BridgePlan(tuple(streams), tuple(bridges), inverses, _target_stream(site, layout_index)), problems
+
+
+def _with_meaning(route: Route, points: FieldPoints) -> Route:
+    quality = None if route.quality is None else _with_meaning(route.quality, points)
+    return msgspec.structs.replace(route, meaning=write_meaning(points, route.target), quality=quality)
 
 
 def bridge_name(rule: BridgeRule) -> str:

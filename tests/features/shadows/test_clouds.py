@@ -421,3 +421,27 @@ def test_subscriptions(tmp_path, topic, filters):
 def test_check_rejects_what_the_service_cannot_do(tmp_path, topic, change, error):
     [found] = errors_in(write_site(tmp_path, topic, site=SITE.replace(*change)))
     assert error in str(found)
+
+
+@both
+@in_virtual_time
+async def test_a_value_that_the_cloud_repeats_is_not_written_to_another_field_point(tmp_path, cloud):
+    rig = await CloudRig(tmp_path, cloud).start()
+    await rig.seconds(2)
+    rig.want(sp=80)
+    await rig.seconds(3)
+    assert rig.writes == [("sp", 80)]
+    await rig.service.stop()
+    rig = CloudRig(tmp_path, cloud, previous=rig)
+    moved = SITE.replace("hr:1", "hr:100")
+    rig.site = compile_site(load(write_site(tmp_path, TOPICS[cloud], site=moved), kinds()))
+    await rig.start()
+    await rig.seconds(2)
+    rig.want(sp=80)
+    await rig.seconds(3)
+    assert rig.writes == []
+    assert "the field point changes" in rig.reported["_delta"]["sp"]
+    for value in (None, 80):
+        rig.want(sp=value)
+        await rig.seconds(3)
+    assert rig.writes == [("sp", 80)]
