@@ -23,6 +23,7 @@ from gateway.core.outline import DeviceOutline, Outline, Succession
 from gateway.core.point import Layout
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
+from gateway.pipeline.delivery.stepwise import StepwiseSuccession
 from gateway.pipeline.flow.renamed_layout import as_recorded, renamed_layout
 
 _log = logging.getLogger("gateway.rules")
@@ -130,14 +131,13 @@ class EarlierTags:
         periods = self._periods[index:]
         if index not in self._successions:
             names = [name for period in periods for name in (*period.changed.devices, *period.added)]
-            new = outline_of(self._site, dict.fromkeys(names))
-            devices = dict(new.devices)
+            outlines = [outline_of(self._site, dict.fromkeys(names))]
             for period in reversed(periods):
-                devices |= period.changed.devices
+                devices = outlines[-1].devices | period.changed.devices
                 for name in period.added:
                     devices.pop(name, None)
-            old = Outline(links=periods[0].changed.links, devices=devices)
-            self._successions[index] = Succession(old, new)
+                outlines.append(Outline(links=period.changed.links, devices=devices))
+            self._successions[index] = StepwiseSuccession(outlines[::-1])
         return self._successions[index]
 
     def _add_period(self, old: Outline, new: Outline, until: Position, *, is_inferred: bool = False) -> None:
