@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Final
 
@@ -140,10 +140,15 @@ class Succession:
             yield from _field_points(name, device, self._new_place(device))
 
 
+def identifying_ports(old: Iterable[str], new: Iterable[str]) -> set[str]:
+    """Return the ports that have one server on each side. Such a port is its address, whatever the host."""
+    before, after = Counter(old), Counter(new)
+    return {port for port in before if port and before[port] == after[port] == 1}
+
+
 def _links(side: Outline, other: Outline) -> list[Entry]:
-    """Return the links of one side. A server that has a port to itself on both sides is addressed by that."""
-    here, there = Counter(side.ports.values()), Counter(other.ports.values())
-    ports = {name: port for name, port in side.ports.items() if here[port] == there[port] == 1}
+    unique = identifying_ports(side.ports.values(), other.ports.values())
+    ports = {name: port for name, port in side.ports.items() if port in unique}
     return [link._replace(address=ports[link.name]) if link.name in ports else link for link in side.links]
 
 

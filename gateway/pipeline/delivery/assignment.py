@@ -17,6 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.core.identity import Entry, match
+from gateway.core.outline import identifying_ports
 from gateway.pipeline.plan.consumers import Consumer
 
 
@@ -150,8 +151,11 @@ def _inherited_keys(before: Assignment, new: Sequence[Consumer]) -> tuple[dict[s
 
 def _match(old: Collection[Consumer], new: Collection[Consumer]) -> dict[str, str]:
     users = Counter(item.receiver for item in old) | Counter(item.receiver for item in new)
+    ports = identifying_ports((item.port for item in old), (item.port for item in new))
 
     def entry(item: Consumer) -> Entry:
+        if item.port in ports:
+            return Entry(item.name, item.uid, item.port)
         digest, account = item.receiver.digest, item.account if users[item.receiver] > 1 else ""
         return Entry(item.name, item.uid, digest and f"{item.kind} {digest} {account}")
 

@@ -11,6 +11,7 @@ import msgspec
 from gateway.config.model import uid_of
 from gateway.config.outlines import outline_of
 from gateway.config.site import Site
+from gateway.core.outline import Outline
 from gateway.core.point import Priority
 from gateway.pipeline.plan.receivers import Receiver, receiver_of
 from gateway.pipeline.plan.subscriptions import (
@@ -33,6 +34,7 @@ class Consumer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     kind: str = ""
     receiver: Receiver = Receiver()
     account: str = ""  # a digest that tells apart the uplinks to one receiver
+    port: str = ""  # of a server, as in `Outline.ports`
     rules: dict[str, str] = {}  # `match` and `where` by identity; empty for event rules and client groups
 
     @property
@@ -80,14 +82,16 @@ def consumers_of(site: Site, subscriptions: Iterable[Subscription]) -> list[Cons
         )
         for name, spec in site.uplinks.items()
     ]
+    outline = outline_of(site, ()) if rules else Outline()
     return consumers + [
         Consumer(
             name=name,
             uid=link.uid and SERVER_PREFIX + link.uid,
             receiver=Receiver(digest=link.address),
+            port=outline.ports.get(link.name, ""),
             rules=rules[name],
         )
-        for link in (outline_of(site, ()).links if rules else ())
+        for link in outline.links
         if (name := SERVER_PREFIX + link.name) in rules
     ]
 

@@ -170,3 +170,14 @@ def test_the_plan_lists_node_ids(tmp_path):
         assert "s=p3" not in review
 
     play(tmp_path, story)
+
+
+@HOW
+def test_events_follow_a_renamed_server_that_keeps_only_its_port(tmp_path, how):
+    async def story(site):
+        await site.begin(text("iec104", link={"listen": "127.0.0.2:2404"}))
+        await site.change(text("iec104", server="t"), how)
+        await site.visit("iec104")
+        assert site.received(1) == site.series(1000)
+
+    play(tmp_path, story)
