@@ -58,7 +58,7 @@ def main(arguments: list[str]) -> int:
     done, failed, total_s = 0, 0, 0.0
     with ExitStack() as stack:
         apply = map
-        if args.jobs > 1:
+        if args.jobs > 1 or len(stories) > STORIES_PER_PROCESS:
             pool = multiprocessing.get_context("spawn").Pool(args.jobs, maxtasksperchild=STORIES_PER_PROCESS)
             apply = stack.enter_context(pool).imap
         for story, violations, cpu_s in apply(partial(_try, prints_trace=args.trace), stories):
