@@ -71,6 +71,15 @@ def test_a_shift_or_swap_in_several_steps_needs_uids(tmp_path):
     play(tmp_path, story)
 
 
+def test_a_register_map_that_is_off_by_one_can_be_corrected(tmp_path):
+    async def story(plant):
+        await plant.use(d=device(a=A, b=B))
+        assert not await rejection(plant, d=device(a=B, b=B | {"at": "hr:2"}))
+        assert not await warnings(plant)
+
+    play(tmp_path, story, restarts=False)
+
+
 def test_swapped_addresses_can_be_corrected(tmp_path):
     async def story(plant):
         await plant.use(d=device(a=A, b=B))
@@ -107,7 +116,7 @@ def test_a_start_warns_until_the_swap_is_explained(tmp_path, answer, restarts):
 
 
 @pytest.mark.parametrize("way_out", ["uid", "release"])
-@pytest.mark.parametrize(("name", "tag"), [("e", "a"), ("d", "x"), ("e", "x")])
+@pytest.mark.parametrize(("name", "tag"), [("e", "a"), ("d", "x")])
 def test_an_inhibit_of_an_earlier_release_survives_a_rename_by_hand(tmp_path, name, tag, way_out):
     def is_held(plant, target):
         return bool(plant.gateway._core.overrides.rejection_reason(target))
@@ -120,7 +129,7 @@ def test_an_inhibit_of_an_earlier_release_survives_a_rename_by_hand(tmp_path, na
         AtomicFile(RealFileSystem(), plant.state / "interventions").write(json.dumps(released).encode())
         for _ in range(2):
             await plant.use(other=other, **{name: device(**{tag: OUTPUT})})
-            assert (is_held(plant, f"{name}/{tag}"), is_held(plant, "other/y")) == (True, name != "d")
+            assert (is_held(plant, f"{name}/{tag}"), is_held(plant, "other/y")) == (True, False)
             assert "gateway release d/a" in await warnings(plant)
         if way_out == "uid":
             await plant.use(other=other, **{name: device("d", **{tag: OUTPUT | {"uid": "a"}})})

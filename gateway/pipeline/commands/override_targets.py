@@ -1,7 +1,8 @@
 """Decides which tags of a configuration the stored overrides apply to.
 
 Every override follows the identity of its tag. An inhibit or block also holds for the outputs that the tag
-has had, whichever tag addresses them now. If those are unknown, it holds for every tag that may do so.
+has had, whichever tag addresses them now. If those are unknown, it holds for its device and for tags
+of the same name.
 """
 
 from __future__ import annotations
@@ -142,7 +143,7 @@ class OverrideTargets:
                 return f"{name} writes to the output of {target.owner}, which is {override.describe()}"
         device, _, tag = name.partition("/")
         for override, remaining in self._unplaced.items():
-            if remaining in {"", device} or override.tag.endswith(f"/{tag}"):
+            if remaining == device or override.tag.endswith(f"/{tag}"):
                 return f"{name} may be the former {override.tag}, which is {override.describe()}"
         return ""
 
@@ -166,8 +167,8 @@ class OverrideTargets:
     def warnings(self) -> Iterator[str]:
         """Yield a warning if an inhibit or block has neither a tag nor a known output."""
         if names := list(dict.fromkeys(item.tag for item in self._unplaced)):
-            devices = sorted(set(self._unplaced.values()))
-            scope = "all tags" if "" in devices else f"{name_list(devices)} and to tags of the same name"
+            devices = sorted(filter(None, set(self._unplaced.values())))
+            scope = (f"{name_list(devices)} and to " if devices else "") + "tags of the same name"
             yield (
                 f"commands to {scope} are rejected, because these inhibits and blocks have no tag and no"
                 f" stored address: {name_list(names)}. After a rename, add `uid: OLD-NAME`; otherwise run"

@@ -102,6 +102,7 @@ def _reused(siblings: _Siblings, origins: Origins) -> Iterator[tuple[str, tuple[
     predecessors = {now: old[name].identity for name, now in successors.items()}
     occupied = {entry.address for entry in new.values()}
     taken = {*holders, *(entry.identity for entry in new.values())}
+    shifted = _shifted(siblings)
 
     def line(name: str, uid: str) -> str:
         return f"{f'tag {device}/' if device else 'device '}{name}: add `uid: {as_yaml(uid)}`"
@@ -110,7 +111,7 @@ def _reused(siblings: _Siblings, origins: Origins) -> Iterator[tuple[str, tuple[
         holder, origin = holders.get(name), origins.addresses.get(prefix + name)
         if entry.uid or entry.address == origin or (device or name).startswith(INTERNAL_PREFIX):
             continue
-        if predecessors.get(name) == name:
+        if predecessors.get(name) == name or name in shifted:
             if prefix + name in origins.reused:
                 yield name, origins.reused[prefix + name]
             continue
@@ -125,6 +126,19 @@ def _reused(siblings: _Siblings, origins: Origins) -> Iterator[tuple[str, tuple[
         if holder is not None and holder.name in successors:
             lines.append(line(successors[holder.name], name))
         yield name, tuple(lines)
+
+
+def _shifted(siblings: _Siblings) -> set[str]:
+    """Return the names that all stay and move on by a place, as when a register map was off by one."""
+    old, new, successors = siblings[:3]
+    shifted: set[str] = set()
+    for name in (old.keys() & new.keys()).difference(successors.values()):
+        chain = [name]
+        while chain[-1] in successors:
+            chain.append(successors[chain[-1]])
+        if chain[-1] in old and not any(old[item].uid or new[item].uid for item in chain):
+            shifted.update(chain)
+    return shifted
 
 
 def _siblings(succession: Succession, included: Collection[str]) -> Iterator[_Siblings]:
