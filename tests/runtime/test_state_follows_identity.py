@@ -23,7 +23,7 @@ IN_KW = A | {"unit": "kW", "scale": 0.001}
 
 
 class Plc(asyncio.Protocol):
-    """Responds to reads with 5000 in every register."""
+    """Responds to reads with 5000 times the unit number in every register."""
 
     def connection_made(self, transport) -> None:
         self.transport = transport
@@ -31,7 +31,7 @@ class Plc(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         size = 2 * data[11]
         self.transport.write(
-            data[:4] + bytes([0, 3 + size, data[6], 3, size]) + (5000).to_bytes(2) * data[11]
+            data[:4] + bytes([0, 3 + size, data[6], 3, size]) + (5000 * data[6]).to_bytes(2) * data[11]
         )
 
 
@@ -283,3 +283,67 @@ async def test_unreadable_overrides_hold_everything_until_all_are_released(plant
     assert await plant.release("*/*") == 200
     assert not plant.held()
     assert not plant.core.overrides.health().warnings
+
+
+@scenario("restart")
+async def test_release_is_not_recommended_for_overrides_of_a_newer_format(plant):
+    await plant.use(1, d=device(a=A))
+    await plant.override("d/a", "inhibit")
+    (plant.machine.state / "interventions.format").write_text("9\n")
+    await plant.use(1, d=device(a=A))
+    overrides = plant.core.overrides
+    for text in (overrides.health().warnings[0], overrides.rejection_reason("d/a")):
+        assert "start that release again" in text
+        assert "release --all" not in text
+    assert await plant.release("*/*") == 503
+    assert plant.held() == {"d/a"}
+
+
+@scenario()
+async def test_values_of_an_alarm_are_converted_to_a_new_unit(plant):
+    for tag, expected in (
+        (A, (5000, None, "W")),
+        (IN_KW | {"alarm": {"high": 4}}, (5, None, "kW")),
+        (IN_KW, (5, 5, "kW")),
+        (A | {"alarm": {"high": 6000}}, (5000, 5000, "W")),
+        (IN_KW | {"unit": "bar"}, (None, None, "bar")),
+    ):
+        await plant.use(3, d=device(a=tag))
+        state = plant.machine.gateway._ports.service(Alarms).find("d/a:high")
+        assert (state.value, state.onset_value, state.unit) == expected
+        assert not state.is_acknowledged
+
+
+@scenario("reload")
+async def test_previous_value_does_not_span_two_field_points_or_scales(plant):
+    totals = {
+        "direct": {"expr": "prev + a - prev(a)", "start": 100},
+        "indirect": {"expr": "prev + twice - prev(twice)", "start": 100},
+        "scanned": {"expr": "prev + twice - prev(twice)", "start": 100, "scan": "fast"},
+        "steps": {"expr": "prev + step", "start": 100},
+    }
+    plant.sections = {"scan": {"normal": "1s", "fast": "100ms"}}
+    step = {"at": "hr:1", "type": "uint16", "expr": "value - prev"}
+    for unit, scale, factor in ((1, 2, 2), (2, 2, 2), (2, 3, 2), (2, 3, 4)):
+        inputs = {
+            "a": A | {"scale": scale},
+            "step": step | {"scale": scale},
+            "twice": {"expr": f"a * {factor}"},
+        }
+        await plant.use(5, d=device(**inputs, **totals) | {"unit": unit})
+        assert plant.value("d/a") == 5000 * unit * scale
+        assert {name: plant.value(f"d/{name}") for name in totals} == dict.fromkeys(totals, 100)
+
+
+@scenario("reload")
+async def test_previous_value_outlasts_a_rename(plant):
+    total = {"expr": "prev + twice - prev(twice)", "start": 100}
+    await plant.use(3, d=device(a=A, twice={"expr": "a * 2"}, total=total))
+    await plant.override("d/a", "substitute&value=4990")
+    await asyncio.sleep(2)
+    assert plant.value("d/total") == 80
+    await plant.override("d/a", "block")
+    await plant.use(3, e=device(uid="d", x=A | {"uid": "a"}, twice={"expr": "x * 2"}, total=total))
+    assert await plant.release("e/x") == 200
+    await asyncio.sleep(3)
+    assert plant.value("e/total") == 100

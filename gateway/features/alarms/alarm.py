@@ -10,6 +10,7 @@ import msgspec
 
 from gateway.core.alarms import AlarmPriority, AlarmState, AlarmValue
 from gateway.core.quality import BAD, GOOD, NOT_YET_READ, Quality
+from gateway.pipeline.translate.stored_units import convert_stored, is_unit_changed
 
 
 class ClockReading(msgspec.Struct, frozen=True, gc=False):
@@ -134,6 +135,9 @@ class Alarm:
 
     def set_spec(self, spec: AlarmSpec) -> None:
         """Replace the alarm's definition and update the descriptive fields of its state."""
+        if spec.unit != self.spec.unit:  # a running delay may end before the next value arrives
+            value = _in_unit(self.reading.value, self.spec.unit, spec.unit)
+            self.reading = msgspec.structs.replace(self.reading, value=value)
         self.spec = spec
         self.state = self._with_spec(self.state)
 
@@ -146,6 +150,8 @@ class Alarm:
             state,
             priority=spec.priority,
             text=spec.text,
+            value=_in_unit(state.value, state.unit, spec.unit),
+            onset_value=_in_unit(state.onset_value, state.unit, spec.unit),
             unit=spec.unit,
             limit=spec.limit,
             group=spec.group,
@@ -168,6 +174,13 @@ class Alarm:
     def is_listed(self) -> bool:
         """Whether the alarm appears in the alarm list."""
         return self.state.is_retained or self.state.is_silenced_by_operator
+
+
+def _in_unit(value: AlarmValue, old: str, new: str) -> AlarmValue:
+    """Return a value in the unit `new`, or None for a number that cannot be converted."""
+    if isinstance(value, int | float) and not isinstance(value, bool) and is_unit_changed(old, new):
+        return convert_stored(value, old, new)
+    return value
 
 
 SAMPLES_MAX: Final = 60

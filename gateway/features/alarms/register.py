@@ -99,16 +99,19 @@ class AlarmRegister:
         self._alarms.pop(alarm.spec.name, None)
         alarm.delay_started_ns = None
         if alarm.is_listed:
-            state = AlarmState(
-                source=alarm.spec.source,
-                condition=alarm.spec.condition,
-                priority=alarm.spec.priority,
-                text=alarm.spec.text,
-                comment=REMOVED_COMMENT,
-                changed_ns=now.wall_ns,
-                sequence=self._next_sequence(),
-            )
-            self._set(alarm, state, now)
+            self._set(alarm, self.final_state(alarm.state, now), now)
+
+    def final_state(self, last: AlarmState, now: ClockReading) -> AlarmState:
+        """Return the state that tells receivers that an alarm is removed."""
+        return AlarmState(
+            source=last.source,
+            condition=last.condition,
+            priority=last.priority,
+            text=last.text,
+            comment=REMOVED_COMMENT,
+            changed_ns=now.wall_ns,
+            sequence=self._next_sequence(),
+        )
 
     def announce(self, alarm: Alarm, now: ClockReading) -> None:
         """Report a state that an alarm has received from another name or an earlier configuration."""

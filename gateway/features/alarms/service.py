@@ -207,11 +207,12 @@ class AlarmService(FlowService[AlarmPlan]):
         self._is_saved = False
 
     def _record_removed(self, saved: Iterable[AlarmState], now: ClockReading) -> None:
-        """Record the listed alarms that were removed from the configuration while the gateway was stopped."""
+        """Record and publish the listed alarms that were removed or renamed while the gateway was stopped."""
         for state in saved:
             if self._register.find(state.name) is None and (reasons := listed_as(state)):
                 final = replace(state, is_active=False, value=None, changed_ns=now.wall_ns)
                 self._history.add(final, removed_while=reasons)
+                self._events.add(self._register.final_state(state, now), state)
                 self._is_saved = False
 
     def _create_layout_alarms(self, planned: PlannedLayout) -> LayoutAlarms:

@@ -20,6 +20,7 @@ from gateway.core.errors import StorageError
 from gateway.core.point import Point, Value
 from gateway.core.service import Part, ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.format_marks import NewerFormatError
 from gateway.disk.ownerless import Ownerless
 from gateway.pipeline.commands.audit import Audit, InterventionRecord
 from gateway.pipeline.commands.interventions import (
@@ -62,7 +63,7 @@ ACTIVE_OVERRIDES: Final = Bound(
     lost="refused",
 )
 GATEWAY: Final = "gateway"  # actor recorded in the audit when an override expires
-_WAY_OUT: Final = "run `gateway release --all`, then set the overrides that are still needed"
+_WAY_OUT: Final = "; run `gateway release --all`, then set the overrides that are still needed"
 _REDATE_RETRY_NS: Final = 60_000_000_000
 _KINDS: Final = {
     "substitute": Kind.SUBSTITUTED,
@@ -109,6 +110,7 @@ class ManualOverrides(Part):
         self._overdue: list[Intervention] = []  # those of the last warning
         self._overflows = 0
         self.load_error = ""  # why the stored overrides could not be read at startup
+        self._way_out = ""  # the remedy, unless `load_error` has its own
 
     def open(self) -> None:
         """Load the stored overrides.
@@ -122,9 +124,10 @@ class ManualOverrides(Part):
             self._targets.activate(self._stored)
         except StorageError as error:
             self.load_error = str(error)
+            self._way_out = "" if isinstance(error, NewerFormatError) else _WAY_OUT
             _log.error(
-                "cannot read the stored overrides: all commands are blocked until `gateway release --all`",
-                extra={"reason": self.load_error},
+                "cannot read the stored overrides: all commands are blocked",
+                extra={"reason": self.load_error + self._way_out},
             )
         if self._active:
             _log.warning("manual overrides are active", extra={"tags": len(self._active)})
@@ -161,7 +164,7 @@ class ManualOverrides(Part):
 
     def health(self) -> ServiceHealth:
         """Report an unreadable file, and overrides that have lost their tag."""
-        warning = f"all commands are rejected: {self.load_error}; {_WAY_OUT}"
+        warning = f"all commands are rejected: {self.load_error}{self._way_out}"
         return ServiceHealth(
             warnings=(warning,) if self.load_error else tuple(self._targets.warnings()),
             notices=tuple(self._targets.notices()),
@@ -178,8 +181,7 @@ class ManualOverrides(Part):
     def rejection_reason(self, target: str) -> str:
         """Return why writes to a tag are blocked now, or "" if they are not."""
         if self.load_error:
-            reason = f"cannot determine whether {target} is inhibited ({self.load_error})"
-            return f"{reason}; run `gateway release --all` to clear this"
+            return f"cannot determine whether {target} is inhibited ({self.load_error}){self._way_out}"
         return self._targets.rejection_reason(target)
 
     def for_tag(self, tag: str) -> tuple[Intervention, ...]:
@@ -264,7 +266,7 @@ class ManualOverrides(Part):
 
     async def _add(self, request: OverrideRequest) -> None:
         if self.load_error:
-            raise _OverrideRejectedError(409, f"{self.load_error}; run `gateway release --all` first")
+            raise _OverrideRejectedError(409, self.load_error + self._way_out)
         point = self._point(request.tag)
         if point is None:
             raise _OverrideRejectedError(404, f"unknown tag {request.tag}")

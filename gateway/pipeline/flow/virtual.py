@@ -558,7 +558,7 @@ def _reload_key(point: VirtualPoint) -> tuple[object, ...]:
     """Return what must be equal for a tag to continue without interruption. Others start from `counts`."""
     key, shown = point.key, point.shown
     if key is None:
-        return shown.point.name, shown.expression.source
+        return shown.point.name, shown.expression.source, point.origin
     return key.identity, key.signature, key.units, shown.point.unit
 
 

@@ -43,7 +43,9 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     start: Value = None  # initial value of `prev`
     sources: frozenset[Source]
     key: StateKey | None = None  # set if it is stateful
-    input_keys: tuple[tuple[str, str], ...] = ()  # if it is stateful: identity and unit of each input
+    # if it is stateful: identity and unit of each input, and the origin of each `prev(tag)`
+    input_keys: tuple[tuple[str, str, str], ...] = ()
+    origin: str = ""  # if a `prev(tag)` depends on it: digest of the field points and settings behind it
 
     @property
     def is_saved(self) -> bool:

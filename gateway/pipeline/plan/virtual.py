@@ -61,6 +61,7 @@ def compile_virtual(
     sources: dict[str, frozenset[Source]] = {}
     points: list[VirtualPoint] = []
     signatures = Signatures(FieldPoints(site))
+    origins = _origins(compiled_tags, order, signatures)
     for name in order:
         compiled_tag = compiled_tags[name]
         model = compiled_tag.spec.model
@@ -74,7 +75,9 @@ def compile_virtual(
             ]
             sources[name] = frozenset().union(*below)
         point = _point(compiled_tag, model, sources[name], site.time_zone)
-        points.append(_with_key(point, signatures) if point.is_stateful else point)
+        if name in origins:
+            point = msgspec.structs.replace(point, origin=origins[name])
+        points.append(_with_key(point, signatures, origins) if point.is_stateful else point)
     used = {
         source for tag_sources in sources.values() for source in tag_sources if isinstance(source, Layout)
     }
@@ -263,17 +266,46 @@ def _point(
     )
 
 
-def _with_key(point: VirtualPoint, signatures: Signatures) -> VirtualPoint:
+def _origins(
+    compiled_tags: Mapping[str, _CompiledTag], order: Sequence[str], signatures: Signatures
+) -> dict[str, str]:
+    """Return a digest of the field points and settings behind each tag on which a `prev(tag)` depends."""
+    needed = set[str]()
+    for name in reversed(order):
+        needed.update(
+            [i.tag for i in compiled_tags[name].calculation.inputs if i.is_before or name in needed]
+        )
+    if not needed:
+        return {}
+    from gateway.pipeline.plan.window_identity import Definitions  # lazy import: it loads the window plan
+
+    definitions, origins = Definitions(signatures.points), dict[str, str]()
+    for name in (*needed.difference(order), *filter(needed.__contains__, order)):
+        if name in compiled_tags:
+            behind = sorted([origins[i.tag] for i in compiled_tags[name].calculation.inputs])
+        else:
+            place = signatures.points.of(name)
+            behind = [] if place is None else [place.link.address, place.station, place.address]
+        spec = signatures.points.tag(name)
+        origins[name] = digest(repr((behind, None if spec is None else definitions.for_point(spec.point))))
+    return origins
+
+
+def _with_key(point: VirtualPoint, signatures: Signatures, origins: Mapping[str, str]) -> VirtualPoint:
     """Add what identifies the state of a tag. The signature's text is a stored format."""
     points, device = signatures.points, point.shown.point.device.removeprefix(INTERNAL_PREFIX)
     source = point.shown.expression.source
     signature = signatures.of(source, device)
-    inputs = [(points.identity(i.tag), tag.point.unit) for i in point.inputs if (tag := points.tag(i.tag))]
+    inputs = [
+        (points.identity(i.tag), tag.point.unit, origins[i.tag] if i.is_before else "")
+        for i in point.inputs
+        if (tag := points.tag(i.tag))
+    ]
     text = f"{signature.by_identity}, from {point.start!r}"
     basis = f"{signatures.place(device)} {signature.by_address}, from {point.start!r}"
     if point.detector is not None:
         learned = f", learned in {point.detector.learn_s:g} s of "
-        text += learned + " ".join([identity for identity, _ in inputs])
+        text += learned + " ".join([identity for identity, _, _ in inputs])
         basis += learned + " ".join([signatures.of(i.tag, device).by_address for i in point.inputs])
     key = StateKey(points.identity(point.shown.point.name), text, digest(basis), signature.units)
     return msgspec.structs.replace(point, key=key, input_keys=tuple(inputs))
