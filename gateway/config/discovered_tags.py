@@ -7,6 +7,7 @@ settings to them.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -32,6 +33,7 @@ DIRECTORY: Final = "found"
 TAGS: Final = "tags"
 GONE: Final = "gone"
 PATHS: Final = "paths"
+ORDER: Final = "order"
 DISCOVERED_AT: Final = "discovered_at"
 _TAGS_NAMED_MAX: Final = 3  # maximum tags named in a message; the rest are only counted
 _HEADER: Final = (
@@ -57,11 +59,13 @@ class DeviceDiscovery(msgspec.Struct, frozen=True):
     tags: TagKeys = {}
     gone: TagKeys = {}
     paths: dict[str, str] = {}  # by name; apart from the tags, where earlier releases would reject them
+    order: tuple[str, ...] = ()  # of all names, unless it is that of `gone` followed by `tags`
 
     def updated(self, tags: Iterable[tuple[str, dict[str, Any]]]) -> DeviceDiscovery:
         """Return the state after a new discovery, given `tags` as (preferred name, settings) pairs.
 
         A tag keeps its name as long as its path, a lasting address (`at`) or its name is unchanged.
+        It also keeps its position, from which a pattern derives its served address. New tags come last.
         """
         previous, discovered = {**self.gone, **self.tags}, list(tags)
         names = self._kept_names(previous, discovered)
@@ -76,9 +80,12 @@ class DeviceDiscovery(msgspec.Struct, frozen=True):
         for name, keys in gone.items():
             if keys["at"] in taken:  # without any path, it would show the variable that has its address now
                 paths.setdefault(name, f"/{name}")
-        return DeviceDiscovery(
-            result, gone, {name: paths[name] for name in (*result, *gone) if paths.get(name)}
-        )
+        known = previous | result
+        order = tuple([name for name in dict.fromkeys((*self.order, *known)) if name in known])
+        result = {name: result[name] for name in order if name in result}
+        gone = {name: gone[name] for name in order if name in gone}
+        paths = {name: paths[name] for name in (*result, *gone) if paths.get(name)}
+        return DeviceDiscovery(result, gone, paths, () if order == (*gone, *result) else order)
 
     def _kept_names(self, previous: TagKeys, discovered: list[tuple[str, dict[str, Any]]]) -> dict[int, str]:
         """Return the previous name of each discovered tag that has one, by its index."""
@@ -116,6 +123,8 @@ class DeviceDiscovery(msgspec.Struct, frozen=True):
             if tags:
                 listed = [DraftTag(name, keys) for name, keys in tags.items()]
                 lines += [f"{section}:\n", *(f"{line}\n" for line in tag_lines(listed, indent=2))]
+        if self.order:
+            lines += [f"{ORDER}:\n", *(f"  - {json.dumps(name)}\n" for name in self.order)]
         return "".join(lines).encode()
 
 
@@ -150,7 +159,13 @@ def parse_discovered(data: bytes) -> DeviceDiscovery:
     node, _ = read(data, "")
     sections = to_python(node) if isinstance(node, Mapping) else {}
     tags, gone, paths = (_valid_entries(sections.get(section)) for section in (TAGS, GONE, PATHS))
-    return DeviceDiscovery(tags, gone, {name: keys["at"] for name, keys in paths.items()})
+    return DeviceDiscovery(tags, gone, {name: keys["at"] for name, keys in paths.items()}, _order_in(node))
+
+
+def _order_in(root: Node | None) -> tuple[str, ...]:
+    node = root.items.get(ORDER) if isinstance(root, Mapping) else None
+    names = None if node is None else to_python(node)
+    return tuple(map(str, names)) if isinstance(names, list) else ()
 
 
 def _valid_entries(tags: object) -> TagKeys:
@@ -237,6 +252,9 @@ class DiscoveredTags:
         for name in paths.items:
             if (at := child_mapping(paths, name).items.get("at")) is not None:
                 child_mapping(tags, name).put(DISCOVERED_AT, at.place, at)
+        for key in dict.fromkeys([*_order_in(root), *tags.items]):
+            if key in tags.items:
+                tags.items[key] = tags.items.pop(key)
         return tags
 
     def _merge_tags(

@@ -22,6 +22,11 @@ class FieldPoint(msgspec.Struct, frozen=True, omit_defaults=True):
     station: str
     address: str = ""  # empty for a device, and for a tag without an address
     outputs: tuple[str, ...] = ()  # see `Device.field_outputs`
+    found_at: tuple[str, ...] = ()  # a discovered tag's output as other tags address it, which can change
+
+    def is_same_variable(self, other: FieldPoint) -> bool:
+        """Return whether two places differ at most in where discovery found them."""
+        return msgspec.structs.replace(self, found_at=other.found_at) == other
 
 
 class FieldPoints:
@@ -64,7 +69,7 @@ class FieldPoints:
         link, station = self.links[device.link], self._station(device)
         if tag is None:
             return FieldPoint(link, station)
-        return FieldPoint(link, station, _address(device, tag), _outputs(device, tag))
+        return FieldPoint(link, station, _address(device, tag), _outputs(device, tag), _found_at(device, tag))
 
     def readers(self, place: FieldPoint) -> Iterator[str]:
         """Yield the tags that have the address of a stored place."""
@@ -77,7 +82,7 @@ class FieldPoints:
 
     def writers(self, place: FieldPoint) -> Iterator[str]:
         """Yield the tags whose commands reach an output of a stored place, some of them repeatedly."""
-        for output in place.outputs:
+        for output in (*place.outputs, *place.found_at):
             whole, _, bit = output.partition(" bit ")
             for link in sorted(self._links_after(place.link)):
                 for name, other_bit in self._writers_on(link).get(whole, ()):
@@ -101,7 +106,7 @@ class FieldPoints:
             writers = self._writers[link] = {}
             for device in self.devices.values():
                 for tag in per_template(device.tags, _writable) if device.link == link else ():
-                    for output in _outputs(device, tag):
+                    for output in (*_outputs(device, tag), *_found_at(device, tag)):
                         whole, _, bit = output.partition(" bit ")
                         writers.setdefault(whole, []).append((f"{device.name}/{tag.name}", bit))
         return self._writers[link]
@@ -113,6 +118,11 @@ def _writable(specs: Mapping[str, TagSpec]) -> Sequence[TagSpec]:
 
 def _address(device: DeviceSpec, tag: TagSpec) -> str:
     return discovered_address(device, tag) or tag.model.field_address()
+
+
+def _found_at(device: DeviceSpec, tag: TagSpec) -> tuple[str, ...]:
+    is_found = tag.point.writable and discovered_address(device, tag)
+    return tuple(device.model.field_outputs(tag.model)) if is_found else ()
 
 
 def _outputs(device: DeviceSpec, tag: TagSpec) -> tuple[str, ...]:

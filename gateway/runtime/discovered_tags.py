@@ -15,6 +15,7 @@ from gateway.config.load import ConfigErrors
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
 from gateway.core.formatting import first_few
+from gateway.core.service import Part, ServiceHealth
 from gateway.core.tasks import Launch
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
@@ -28,7 +29,7 @@ _log = logging.getLogger("gateway.found_tags")
 Tags = Sequence[tuple[str, dict[str, Any]]]
 
 
-class DiscoveredTagsWriter:
+class DiscoveredTagsWriter(Part):
     """Saves the discovered tags that drivers pass to `submit`."""
 
     def __init__(
@@ -61,6 +62,15 @@ class DiscoveredTagsWriter:
         self._waiting: Final[dict[str, Tags]] = {}  # tags not yet saved, by device
         self._times_ns: Final[dict[str, deque[int]]] = {}
         self._write_lock: Final = asyncio.Lock()
+        self.failures: Final[dict[str, str]] = {}  # why the last discovery was not saved, by device
+
+    def health(self) -> ServiceHealth:
+        """Warn of each device whose last discovery was not saved."""
+        warnings = [
+            f"the tags discovered on {device} are not applied: {reason}"
+            for device, reason in self.failures.items()
+        ]
+        return ServiceHealth(warnings=tuple(warnings), names_itself=True)
 
     def submit(self, device: str, tags: Tags) -> None:
         """Schedule saving a device's discovered tags, and return immediately. Implements
@@ -80,12 +90,15 @@ class DiscoveredTagsWriter:
                 written = await self._run_in_thread(partial(self._write, device, tags))
         except ConfigError as error:
             messages = error.errors if isinstance(error, ConfigErrors) else (str(error),)
+            self.failures[device] = first_few(messages, 1)
             for message in messages:
                 _log.error("discovered tags rejected", extra={"device": device, "fault": message})
         except OSError as error:
             reason = f"{error.filename or self._state}: {error.strerror or error}"
+            self.failures[device] = f"cannot write {reason}"
             _log.error("cannot save the discovered tags", extra={"device": device, "reason": reason})
         else:
+            self.failures.pop(device, None)
             if written:
                 _log.info("tags discovered", extra={"device": device, "tags": written})
                 times_ns.append(self._clock.monotonic_ns())

@@ -352,18 +352,24 @@ class Gateway:
         core, store = self._core, self._store
         history = HistoryService(store.journal, clock=self._clock)
         core.links.recall_from(history)
-        tags_writer = DiscoveredTagsWriter(
+
+        def try_out(files: Mapping[str, bytes]) -> Site:
+            candidate = loader.load(files).site
+            core.addresses.check(candidate)
+            return candidate
+
+        self._tags_writer = DiscoveredTagsWriter(
             self._state,
             filesystem=store.filesystem,
             clock=self._clock,
             launch=self._supervisor.launch,
             run_in_thread=self._loading.run,
             is_as_loaded=lambda: is_unchanged_on_disk(self.compiled),
-            try_out=loader.load,
+            try_out=try_out,
             reload=self._reloader.request,
             identity_of=lambda device: self.site.identities.of(device),  # noqa: PLW0108 - the site changes
         )
-        core.links.report_tags_to(tags_writer.submit)
+        core.links.report_tags_to(self._tags_writer.submit)
         devices_writer = DiscoveredDevicesWriter(
             self._state,
             filesystem=store.filesystem,
@@ -371,7 +377,7 @@ class Gateway:
             run_in_thread=self._loading.run,
             site=lambda: self.site,
             is_as_loaded=lambda: is_unchanged_on_disk(self.compiled),
-            try_out=lambda files: loader.load(files).site,
+            try_out=try_out,
             reload=self._reloader.reload,
         )
         core.links.report_devices_to(devices_writer.add)
@@ -421,6 +427,8 @@ class Gateway:
             others["ownerless"] = self._store.ownerless
         if self._planner.has_findings:
             others["reused names"] = self._planner
+        if self._tags_writer.failures:
+            others["discovered tags"] = self._tags_writer
         if self._left_behind.elsewhere:
             others[orphaned_backlog.NAME] = self._left_behind
         return {**self._core.parts, **self.services.parts, **others}
@@ -437,6 +445,7 @@ class Gateway:
         self.status.set_site(compiled.site)
 
     def _on_reloaded(self) -> None:
+        self._tags_writer.failures.clear()  # every reload repeats the discovery
         self._remove_leftovers()
         self._clock_and_certificates.check_certificates()
 

@@ -1,6 +1,7 @@
 """An OPC UA client link when the server's program or the gateway's configuration changes."""
 
 import asyncio
+import json
 
 import pytest
 
@@ -11,8 +12,12 @@ from drivers.opcua import structures as ua
 from drivers.opcua.client.driver import OpcUaClient
 from drivers.opcua.wire.standard_ids import OBJECTS
 from drivers.opcua.wire.values import ExpandedNodeId, NodeId, QualifiedName
+from gateway.config.discovered_tags import parse_discovered
+from gateway.config.load import load
+from gateway.config.served_tables import served_table
 from gateway.core.command import Outcome
 from gateway.disk.filesystem import RealFileSystem
+from gateway.pipeline.plan.kinds import kinds
 from tests.conformance import opcua_server
 from tests.conformance.opcua_server import OpcUaServer
 from tests.conformance.virtual import check_in_virtual_time
@@ -95,3 +100,88 @@ def test_discovered_tags_follow_renumbered_nodes(monkeypatch, is_discovery_defer
     monkeypatch.setattr(opcua_server, "Session", Session)
     monkeypatch.setitem(LAWS, "renumbering", scenario)
     check_in_virtual_time("renumbering", NumberedServer, RealFileSystem())
+
+
+def check_program_changes(monkeypatch, scenario):
+    async def law(server):
+        async with running_site(server) as site:
+            await expect_initial_values(site)
+            await scenario(server, site)
+
+    monkeypatch.setattr(opcua_server, "Session", Session)
+    monkeypatch.setitem(LAWS, "program", law)
+    check_in_virtual_time("program", NumberedServer, RealFileSystem())
+
+
+async def load_program(server, *program):
+    server.cable.cut()
+    await asyncio.sleep(1)
+    server.program = program
+    for name in program:
+        server.set_value(name, 1)
+    server.resume()
+    await asyncio.sleep(20)
+
+
+async def reconfigure(site, edit):
+    file = site.adapter.folder / "gateway.yaml"
+    configuration = json.loads(file.read_text())
+    edit(configuration)
+    file.write_text(json.dumps(configuration))
+    await site.reload(configuration["devices"]["device"]["tags"])
+    await asyncio.sleep(10)
+
+
+def test_an_inhibit_on_a_discovered_tag_holds_for_its_variable(monkeypatch):
+    async def scenario(server, site):
+        await site.override("inhibit", SETPOINT)
+        await load_program(server, LEVEL, FLOW, NEIGHBOUR, SETPOINT)
+        found = parse_discovered((server.folder / "state/found/device.yaml").read_bytes()).tags
+        addresses = {"path": f"/{SETPOINT}", "node": found[SETPOINT]["at"], "other": found[NEIGHBOUR]["at"]}
+        tags = {name: {"at": at, "write": {}} for name, at in addresses.items()}
+        for edit in (
+            lambda root: root["devices"]["device"]["tags"].update(tags),
+            lambda root: root["devices"].update(device={"link": "link", "tags": tags}),
+        ):
+            await reconfigure(site, edit)
+            assert [name for name in tags if "inhibited" not in (await site.write(name, 7))[1]] == ["other"]
+        assert server.writes == [(2, 7), (2, 7)]
+
+    check_program_changes(monkeypatch, scenario)
+
+
+def serve_by_pattern(root):
+    root["links"]["scada"] = {"driver": "modbus", "role": "server", "listen": "127.0.0.1:0"}
+    points = {"device/*": {"at": "hr:0", "type": "float32", "stride": 2}}
+    root["expose"].append({"link": "scada", "unit": 1, "points": points})
+
+
+def test_discovery_keeps_the_order_of_served_tags(monkeypatch):
+    async def scenario(server, site):
+        await reconfigure(site, serve_by_pattern)
+        expected = [f"device/{name}" for name in (*server.program, "new")]
+        for program in ((LEVEL, "new", FLOW, SETPOINT, NEIGHBOUR), (NEIGHBOUR, LEVEL), (FLOW, "new", LEVEL)):
+            await load_program(server, *program)
+            stored = load(server.folder, kinds(state=server.folder / "state"))
+            assert [row.tag for row in served_table(stored).servers["scada"]] == expected
+            assert site.at_broker("new").is_good == ("new" in program)
+            assert "not applied" not in str(await site.get("/healthz"))
+
+    check_program_changes(monkeypatch, scenario)
+
+
+def test_discovery_that_would_move_an_address_waits_for_acceptance(monkeypatch):
+    async def scenario(server, site):
+        await site.reload({**server.device()["tags"], "last": {"expr": f"{LEVEL} * 2"}})
+        await reconfigure(site, serve_by_pattern)
+        await load_program(server, *server.program, "new")
+        await reconfigure(site, lambda _: None)
+        (warning,) = [text for text in (await site.get("/healthz"))["warnings"] if "not applied" in text]
+        assert "from device/last to device/new" in warning
+        assert not site.messages("new")
+        code = warning.partition("accept_moves: ")[2].partition("`")[0]
+        await reconfigure(site, lambda root: root["links"]["scada"].update(accept_moves=code))
+        assert site.at_broker("new") == (True, 1)
+        assert "not applied" not in str(await site.get("/healthz"))
+
+    check_program_changes(monkeypatch, scenario)

@@ -211,8 +211,10 @@ class OpcUaDevice(Device):
         return "" if self.root is None else self.root.canonical()
 
     def field_outputs(self, tag: Tag) -> Iterable[str]:
-        address = tag.field_address()
-        return (self.field_address() + address if address.startswith("/") else address,)
+        addresses = [tag.field_address()]
+        if isinstance(tag, OpcUaTag) and tag.discovered_at is not None:
+            addresses.append(tag.discovered_at.canonical())
+        return tuple([self.field_address() + at if at.startswith("/") else at for at in addresses])
 
 
 class OpcUaTag(Tag):

@@ -107,7 +107,8 @@ class OverrideTargets:
         if place is None or not place.address:
             is_found = override.blocks_commands and not override.places and self._is_shown(override)
             return msgspec.structs.replace(override, has_no_address=True) if is_found else override
-        places = override.places
+        # the address that a discovered variable has left belongs to another variable
+        places = tuple([place if place.is_same_variable(old) else old for old in override.places])
         if place not in places:
             places = (*places, place)
             places = (places[0], *places[1:][-_RECENT_PLACES:])

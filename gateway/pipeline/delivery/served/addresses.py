@@ -11,7 +11,8 @@ import msgspec
 from gateway.config.served_tables import served_table, served_version
 from gateway.config.site import Site
 from gateway.core.address_moves import Comparison, EarlierTable, Move, remedy
-from gateway.core.errors import StorageError
+from gateway.core.errors import ConfigError, StorageError
+from gateway.core.formatting import first_few
 from gateway.core.probation import Probation
 from gateway.core.served_table import ServedTable
 from gateway.disk.atomic_file import AtomicFile
@@ -65,6 +66,20 @@ class ServedAddresses:
         if stored.references == (Reference(digest),):
             return None
         return Comparison(stored.earlier(stored.references_for(digest)), table)
+
+    def check(self, site: Site) -> None:
+        """Raise `ConfigError` if a reload would reject `site` for its moves. Safe in a thread."""
+        comparison = self.compare(served_table(site))
+        if comparison is None:
+            return
+        reasons = [
+            f"addresses of the server {server} would move: "
+            f"{first_few([move.text for move in moves], _NAMED)}. {remedy(server, moves)}"
+            for server, moves in comparison.unaccepted().items()
+            if not all(move.is_held for move in moves)
+        ]
+        if reasons:
+            raise ConfigError(" Also, ".join(reasons).removesuffix("."))
 
     def prepare(self, compiled: Compiled, *, is_rollback: bool = False) -> None:
         """Replace the servers of `compiled` that have moves which are not accepted. Safe in a thread."""
