@@ -32,11 +32,12 @@ def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Log unhandled exceptions, except the error of a TLS handshake that was aborted as it started.
 
     uvloop leaves that error in an internal future, and the code that aborted has already reported the reason.
+    If the peer was quick, the error is a rejected certificate or an alert.
     """
     error = context.get("exception")
     if type(context.get("future")) is asyncio.Future and isinstance(error, OSError):
         frames = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
-        if frames == ["uvloop/sslproto.pyx"]:
+        if {name for name in frames if not name.endswith("/ssl.py")} == {"uvloop/sslproto.pyx"}:
             return
     loop.default_exception_handler(context)
 

@@ -68,7 +68,8 @@ def test_timeouts_work_after_a_task_group_child_has_failed(body_s):
     assert run(main()) == 0
 
 
-def test_tls_handshake_cancelled_at_its_start_logs_nothing(caplog):
+@pytest.mark.parametrize("response", [b"", b"\x15\x03\x03\x00\x02\x02\x28"], ids=["closed", "alert"])
+def test_tls_handshake_cancelled_at_its_start_logs_nothing(caplog, response):
     async def give_up_after(turns):
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         with socket.create_server(("127.0.0.1", 0)) as server:
@@ -76,6 +77,7 @@ def test_tls_handshake_cancelled_at_its_start_logs_nothing(caplog):
             task = asyncio.create_task(connect(asyncio.Protocol, *server.getsockname(), ssl=tls))
             await asyncio.sleep(0)
             with server.accept()[0] as remote:
+                remote.sendall(response)
                 remote.shutdown(socket.SHUT_WR)
                 for _ in range(turns):
                     await asyncio.sleep(0)
