@@ -400,3 +400,24 @@ def test_clock_set_back_does_not_delay_changes() -> None:
         assert user_keys(west) == user_keys(south) == {b"key": b"a"}
 
     play([rule("*", ("north", "south", "west"))], story, names=("north", "south", "west"))
+
+
+def test_a_decision_applies_although_the_winner_has_not_seen_the_conflict() -> None:
+    class OnlyToNorth(SingleChangePolicy):
+        def sending(self, backlog):
+            return Sending(is_due=backlog.site == "north")
+
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        await asyncio.sleep(20)
+        await write(north, Put(b"key", b"n"))
+        await write(south, Put(b"key", b"s"))
+        await asyncio.sleep(20)
+        at_north, at_south = (site.parts[0].operator_handlers["conflicts"] for site in (north, south))
+        assert not json.loads((await at_south("GET", b"", "test")).body)
+        assert not (await at_north("POST", b'{"key": "key", "site": "south"}', "test")).fault
+        await asyncio.sleep(20)
+        assert user_keys(north) == user_keys(south) == {b"key": b"s"}
+        assert not json.loads((await at_north("GET", b"", "test")).body)
+
+    play([rule("*", TWO)], story, send_policy=OnlyToNorth())

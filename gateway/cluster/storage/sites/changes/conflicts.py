@@ -128,6 +128,7 @@ class Conflicts:
         if not self._lines.is_reachable(site):
             raise GatewayError(f"{problem}. Nothing was changed: retry when it is back")
         try:
+            await self._send_now(site, key)  # without the losing change, that site has nothing to resolve
             await self._lines.request(site, PreferYours(key), within_s=RESOLVE_TIMEOUT_S)
         except SiteUnreachableError as error:
             outcome = (
