@@ -47,8 +47,16 @@ class InfluxRig(Rig):
         return "field type conflict"
 
     def accept_everything(self):
-        repair = f"DROP MEASUREMENT {self._refused}" if self._refused else f"CREATE DATABASE {self._database}"
-        self._server.query(repair, self._database)
+        if self._refused:
+            until(self._drop_conflicting_field, "the removal of the conflicting field")
+        else:
+            self._server.query(f"CREATE DATABASE {self._database}", self._database)
+
+    def _drop_conflicting_field(self):
+        """Return whether the type is gone. InfluxDB can keep it if a write arrives during the drop."""
+        self._server.query(f"DROP MEASUREMENT {self._refused}", self._database)
+        line = f"{self._refused},gateway=other count=0i".encode()
+        return self._server.request("POST", f"/write?db={self._database}", line)[0] == 204
 
 
 class VictoriaRig(Rig):
