@@ -18,7 +18,7 @@ DESCRIPTION_BYTES_MAX: Final = 16 << 20
 
 
 class PlanResult(msgspec.Struct, frozen=True):
-    """What a configuration would do to the state of the running gateway."""
+    """The effects of a configuration on the state of the running gateway."""
 
     plan: Plan
 

@@ -1,4 +1,4 @@
-"""Where single tags are in the field, for state that is stored with its place."""
+"""The field addresses of single tags, for state that is stored with its address."""
 
 from __future__ import annotations
 

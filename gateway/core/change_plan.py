@@ -14,7 +14,7 @@ Facts = TypeVar("Facts", bound=msgspec.Struct)
 
 
 class Impact(enum.StrEnum):
-    """How much attention a consequence needs."""
+    """The severity of a consequence."""
 
     NOTE = "note"  # nothing is lost, as when a total follows a rename
     WARNING = "warning"  # something loses its owner, expires or changes its meaning

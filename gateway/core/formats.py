@@ -27,7 +27,7 @@ class StateFormat(NamedTuple):
     """The format of some entries of the state directory. `gateway.disk.format_marks` enforces it."""
 
     entries: tuple[str, ...]  # the name of a directory ends with a slash
-    # What does not start if the version is newer: the gateway or a service. With `NO_PART`, the owner must
+    # The part that a newer version stops: the gateway or a service. With `NO_PART`, the owner must
     # use only `AtomicFile`, `replace_file` or `open_database`, and handle their errors.
     stops: str = GATEWAY
     versions: Versions = Versions(1, 1)

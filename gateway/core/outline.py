@@ -45,7 +45,7 @@ class Outline(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Succession:
-    """What became of the entries of one outline in another. Each mapping is from old name to new name."""
+    """Matches the entries of two outlines. Each mapping is from old name to new name."""
 
     def __init__(self, old: Outline, new: Outline) -> None:
         self.old: Final = old
@@ -108,12 +108,12 @@ class Succession:
 
     @cached_property
     def _new_peers(self) -> dict[str, str]:
-        """What each new link connects to. Several links may have the same peer."""
+        """The peer of each new link. Several links may have the same peer."""
         return {link.name: link.address or link.name for link in self.new.links}
 
     @cached_property
     def _old_peers(self) -> dict[str, str]:
-        """What each old link connected to, in terms of `_new_peers`.
+        """The peer of each old link, in terms of `_new_peers`.
 
         A new address is a correction, unless links have traded addresses, which no `uid` makes the same peer.
         """

@@ -1,4 +1,4 @@
-"""How recorded values appear after their tag was renamed, redefined or removed."""
+"""The presentation of recorded values after their tag was renamed, redefined or removed."""
 
 from __future__ import annotations
 

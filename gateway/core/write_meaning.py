@@ -1,4 +1,4 @@
-"""What a value stands for when it is written to a tag. A value that waits is valid only for that meaning."""
+"""The meaning of a value that is written to a tag. A value that waits is valid only for that meaning."""
 
 from __future__ import annotations
 

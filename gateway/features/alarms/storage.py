@@ -21,7 +21,7 @@ FILE: Final = "alarms"
 
 
 class Owner(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What the source of an alarm is, apart from its name."""
+    """The properties of an alarm's source, other than its name."""
 
     identity: str
     place: FieldPoint | None = None

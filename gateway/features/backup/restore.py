@@ -92,7 +92,7 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def description(self) -> str:
-        """What was restored, for the audit log."""
+        """A description of the restored backup, for the audit log."""
         part = "configuration of " if self.scope is Scope.CONFIGURATION else ""
         return f"{part}{self.head.gateway or 'a gateway'}, created at {rfc3339(self.head.created_ns)}"
 

@@ -21,14 +21,14 @@ from gateway.features.backup.keeping import preserved_units
 from gateway.features.backup.layout import STATE
 from gateway.features.backup.machine import origin
 from gateway.features.backup.replaced_configuration import gateway_name, readable_files
+from gateway.pipeline.commands import interventions
 from gateway.pipeline.plan.kinds import kinds
 
-_OVERRIDES: Final = "interventions"
 _DELIVERY: Final = "delivery records"
 OPERATING_DATA: Final[dict[str, tuple[str, ...]]] = {
     "undelivered values and documents, and the history": (JOURNAL,),
     "the audit log and the used command ids": ("audit",),
-    "inhibits, blocks and substituted values": (_OVERRIDES,),
+    "inhibits, blocks and substituted values": (interventions.FILE,),
     _DELIVERY: (
         names.RENAMED_UPLINKS,
         names.PUBLISH_RULES,
@@ -61,14 +61,14 @@ _TRANSIENT: Final = frozenset({names.JOBS, names.RESTORE_REQUEST})
 
 
 class Scope(enum.StrEnum):
-    """How much of a backup is restored."""
+    """The parts of a backup to restore."""
 
     CONFIGURATION = "configuration"  # its files and secrets; all state stays
     FULL = "full"
 
 
 class RestorePlan(msgspec.Struct, frozen=True, kw_only=True):
-    """What a restore does with the state of this machine."""
+    """The effect of a restore on the state of this machine."""
 
     untouched: tuple[str, ...]  # member names, such as `journal` and `state/audit`
     kept: tuple[str, ...]  # describes the operating data that stays
@@ -99,7 +99,7 @@ def plan_restore(
     elif is_same and max(first, 1) <= head.epoch <= epoch:
         staying = operating
     else:
-        staying = {entry for entry in present if is_same and entry.startswith(_OVERRIDES)}
+        staying = {entry for entry in present if is_same and entry.startswith(interventions.FILE)}
     untouched = {*map(_member, staying), *preserved_units(head, manifest, state)}
     omitted = {name.split("/")[1] for name in (*head.secrets, *head.personal) if name.startswith(f"{STATE}/")}
     leaving = {entry for entry in present - (omitted - saved) if _member(entry) not in untouched}

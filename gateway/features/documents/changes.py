@@ -1,4 +1,4 @@
-"""What a configuration change does to stored documents. See `Feature.change_plan`."""
+"""The effects of a configuration change on stored documents. See `Feature.change_plan`."""
 
 from __future__ import annotations
 

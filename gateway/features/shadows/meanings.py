@@ -16,7 +16,7 @@ UNDATED_MS: Final = 2**53  # the time of a change until the clock is synchronise
 
 
 class PathMeaning(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """What the desired values at one path stand for. This is a stored format."""
+    """The meaning of the desired values at one path. This is a stored format."""
 
     current: WriteMeaning
     previous: WriteMeaning | None = None  # of values that were set before `since_ms`, but arrive later

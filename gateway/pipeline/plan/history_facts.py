@@ -1,4 +1,4 @@
-"""What the change plan needs to know about the history of a configuration."""
+"""The change plan's facts about the history of a configuration."""
 
 from __future__ import annotations
 

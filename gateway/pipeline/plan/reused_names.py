@@ -32,7 +32,7 @@ class WithoutUid(msgspec.Struct, frozen=True):
 
 
 class Origins(msgspec.Struct, frozen=True):
-    """Where the state of removed and of reused identities comes from. This is a stored format."""
+    """The last addresses of removed and reused identities. This is a stored format."""
 
     addresses: dict[str, str] = {}  # by identity, oldest first
     reused: dict[str, tuple[str, ...]] = {}  # the missing `uid` lines, by identity

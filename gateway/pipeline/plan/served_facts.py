@@ -1,4 +1,4 @@
-"""What the change plan needs to know about servers whose addresses are made from names."""
+"""The change plan's facts about servers whose addresses are made from names."""
 
 from __future__ import annotations
 

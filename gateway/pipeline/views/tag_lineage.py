@@ -1,4 +1,4 @@
-"""What became of the identities that the history has recorded and the configuration no longer has."""
+"""Traces the identities that the history has recorded and the configuration no longer has."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from gateway.pipeline.flow.report import slice_batch
 
 
 class Origins(Protocol):
-    """What a relay needs to know about earlier configurations."""
+    """A relay's view of earlier configurations."""
 
     def origin_of(self, entry: Entry) -> Origin | None:
         """Return the origin of a record, or None if it was accepted under the current table."""
