@@ -8,6 +8,7 @@ from typing import Annotated, Any, ClassVar, Literal
 import msgspec
 from pydantic import Field, WithJsonSchema
 
+from gateway.config import form_layouts
 from gateway.config.alarms import TagAlarm
 from gateway.config.form_hints import FormHints
 from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, cede_key
@@ -46,24 +47,21 @@ class Tag(Model):
     """The keys among `scale`, `invalid` and `encoding` that the driver checks and applies itself."""
     find_obsolete_keys: ClassVar[ObsoleteKeys | None] = None  # for a tag that overrides a template's
     has_own_native_key: ClassVar[bool] = False  # a plug-in's model gives `native` another meaning
+    has_own_decimals_key: ClassVar[bool] = False  # the same for `decimals`
     sends_backlog_first: ClassVar[bool] = False  # on a new connection, events before the state are past ones
-    form_hints: ClassVar[FormHints] = FormHints(
-        common=("unit", "description", "scan", "write"),
-        refers={"scan": ("scan",)},
-        labels={
-            "scan": "Scan class",
-            "write": "Writable",
-            "enum": "Names of values",
-            "flags": "Names of bits",
-        },
-        examples={"unit": "°C"},
-    )
+    form_hints: ClassVar[FormHints] = form_layouts.TAG
 
     scan: Name = Field("normal", description="Scan class that reads the tag.")
     description: Text = Field(
         "", max_length=250, description="Human-readable description: `Feed pump, speed`."
     )
     unit: str = Field("", max_length=32, description="Engineering unit, as text.")
+    decimals: int | None = Field(
+        None,
+        ge=0,
+        le=9,
+        description="Decimal places with which the console shows a float. Payloads and exports stay exact.",
+    )
     scale: ScaleKey | None = Field(
         None,
         description="Conversion from the raw to the engineering value: a factor, `{factor: 0.1, offset: "
@@ -143,6 +141,7 @@ class Tag(Model):
         super().__pydantic_init_subclass__(**kwargs)
         cls.decoder_keys |= {key for key in VALUE_KEYS if cede_key(cls, key, Tag)}
         cls.has_own_native_key = cede_key(cls, "native", Tag)
+        cls.has_own_decimals_key = cede_key(cls, "decimals", Tag)
 
     def value_type(self) -> ValueType:
         """Return the type of the value that the driver provides. Each driver's model implements this."""

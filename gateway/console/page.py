@@ -32,6 +32,7 @@ _FAILED: Final = "The feature {} failed."
 _PAGE_ERRORS: Final = frozenset({401, 429, 503})  # these concern the whole page, not one panel
 
 Slot: TypeAlias = Literal[
+    "device-actions",
     "overview",
     "overview-figures",
     "tag-notices",

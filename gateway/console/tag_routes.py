@@ -12,7 +12,7 @@ from starlette.requests import HTTPConnection
 from starlette.responses import Response
 
 from gateway.api.management.router import Router
-from gateway.api.management.tag_image import Row, TagImage
+from gateway.api.management.tag_image import Row, TagImage, format_value
 from gateway.api.request import ApiError, Caller, Request, json_response
 from gateway.api.request import Response as Answer
 from gateway.api.route import Route
@@ -138,7 +138,7 @@ def view_of(row: Row) -> TagView:
         name=row.name,
         number=row.number,
         value=row.value,
-        text=row.text,
+        text=format_value(row.tag, row.value),
         unit=tag.unit,
         quality=row.quality_text,
         time=row.time_ms,

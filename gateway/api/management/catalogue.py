@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from gateway.api.management.wire import Catalogue, GroupInfo, TagInfo
-from gateway.config.site import Site
+from gateway.config.device_tags import per_template
+from gateway.config.site import Site, TagSpec
 from gateway.core.command import Operation
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON, STEP_CODES, PointKind
@@ -21,28 +22,41 @@ def catalogue(
     number: int, site: Site, layouts: Iterable[Layout], writables: Mapping[str, Writable]
 ) -> Catalogue:
     """Build the catalogue of all tags. This is slow with many tags, so call it in a worker thread."""
+    decimals = {name: per_template(device.tags, _shown_decimals) for name, device in site.devices.items()}
     return Catalogue(
         number=number,
         gateway=site.name,
         site=site.site,
         version=site.version,
         time_zone=site.time_zone or machine_zone(),
-        groups=tuple([_group(layout, site, writables) for layout in layouts]),
+        groups=tuple(
+            [_group(layout, site, writables, decimals.get(layout.device, {})) for layout in layouts]
+        ),
     )
 
 
-def _group(layout: Layout, site: Site, writables: Mapping[str, Writable]) -> GroupInfo:
+def _group(
+    layout: Layout, site: Site, writables: Mapping[str, Writable], decimals: Mapping[str, int]
+) -> GroupInfo:
     device, scan = site.devices.get(layout.device), site.scans.get(layout.scan)
     return GroupInfo(
         device=layout.device,
         link="" if device is None else device.link,
         scan=layout.scan,
         every_s=None if scan is None else scan.every_ns / 1e9,
-        tags=tuple([_tag(point, writables) for point in layout.points]),
+        tags=tuple([_tag(point, writables, decimals.get(point.tag)) for point in layout.points]),
     )
 
 
-def _tag(point: Point, writables: Mapping[str, Writable]) -> TagInfo:
+def _shown_decimals(specs: Mapping[str, TagSpec]) -> dict[str, int]:
+    return {
+        name: spec.model.decimals
+        for name, spec in specs.items()
+        if not spec.model.has_own_decimals_key and spec.model.decimals is not None
+    }
+
+
+def _tag(point: Point, writables: Mapping[str, Writable], decimals: int | None) -> TagInfo:
     writable = writables.get(point.name) if point.writable else None
     return TagInfo(
         name=point.tag,
@@ -50,6 +64,7 @@ def _tag(point: Point, writables: Mapping[str, Writable]) -> TagInfo:
         unit=point.unit,
         description=point.description,
         decimals=decimals_of(point),
+        shown_decimals=decimals if point.type is ValueType.FLOAT else None,
         labels={str(value): text for value, text in point.labels or point.states},
         flags={str(bit): text for bit, text in point.flags},
         writable=point.writable,

@@ -24,7 +24,7 @@ from gateway.pipeline.journal.historian import LIMIT_MAX
 from gateway.pipeline.views.history import HistoryQueryError, HistorySource, build_query
 
 TAGS_MAX: Final = 8
-CONCURRENCY: Final = 2  # concurrent queries; the historian accepts four, and the others are left for programs
+CONCURRENCY: Final = 2  # of the historian's four; the others are left for bar charts and programs
 WAITING_MAX: Final = 50
 SPANS_MAX: Final = 1700  # total for all tags, which keeps every response below 60 kB
 RESOLUTION: Final = 20_000  # vertical resolution, in steps of the full range; finer than any screen
@@ -82,8 +82,7 @@ class HistoryResource:
 
     def __init__(self, source: HistorySource) -> None:
         self._source: Final = source
-        self._slots: Final = asyncio.Semaphore(CONCURRENCY)
-        self._waiting = 0
+        self._queries: Final = ChartQueries(source, concurrency=CONCURRENCY)
 
     def routes(self) -> tuple[Route, ...]:
         """Return the history route."""
@@ -121,7 +120,7 @@ class HistoryResource:
             history_query = build_query(names, params, now_ns)
         except HistoryQueryError as error:
             raise ApiError(400, str(error), field=str(error).partition(":")[0]) from None
-        page = await self._query(history_query)
+        page = await self._queries.run(history_query)
         if (widened := page.widened) is not None and widened.every_ns:  # only hourly aggregates are left
             begin_ms, end_ms, step = widened.from_ns // _MS, widened.to_ns // _MS, widened.every_ns // _MS
         steps = -((begin_ms - end_ms) // step)
@@ -133,7 +132,17 @@ class HistoryResource:
         )
         return json_response(columns)
 
-    async def _query(self, history_query: Question) -> Page:
+
+class ChartQueries:
+    """A bounded queue of history queries."""
+
+    def __init__(self, source: HistorySource, *, concurrency: int) -> None:
+        self._source: Final = source
+        self._slots: Final = asyncio.Semaphore(concurrency)
+        self._waiting = 0
+
+    async def run(self, history_query: Question) -> Page:
+        """Wait for a free slot and return one page. Raises `ApiError`."""
         if self._waiting >= WAITING_MAX:
             raise ApiError(
                 503, f"too many chart queries are waiting (limit {WAITING_MAX})", headers=_RETRY_HEADERS

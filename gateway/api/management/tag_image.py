@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.api.management.number_text import number_text
 from gateway.api.management.recent_values import RecentValues
 from gateway.api.management.wire import Catalogue, ChangedGroup, Changes, GroupInfo, PlainValue, TagInfo
 from gateway.core.float32 import shortest_floats
@@ -54,13 +55,21 @@ class Row(msgspec.Struct, frozen=True):
     @property
     def text(self) -> str:
         """The value formatted for display."""
+        if isinstance(self.value, float):
+            return number_text(self.value, self.decimals, is_exact=self.tag.writable)
         return format_value(self.tag, self.value)
+
+    @property
+    def decimals(self) -> int | None:
+        """The decimal places on pages, or None if they depend on the value."""
+        return self.tag.decimals if self.tag.shown_decimals is None else self.tag.shown_decimals
 
 
 class _Values:
     """The latest values of one tag group, indexed by column."""
 
     __slots__ = (
+        "arrivals",
         "changed",
         "first",
         "group",
@@ -82,6 +91,8 @@ class _Values:
         self.qualities = [BAD | NOT_YET_READ] * count
         self.times_ms: list[int | None] = [None] * count  # timestamps of values that have their own
         self.changed = [0] * count  # for each tag, the number of the update that last changed it
+        # by column, in a group that is not polled: when the last value arrived, and in which update
+        self.arrivals: dict[int, tuple[int, int]] = {}
         self.latest = 0  # number of the last update to this group
         # time of the last read if the group is stale; 0 if never read; -1 if not stale
         self.stale_since_ms = -1
@@ -99,6 +110,8 @@ class _Values:
             self.qualities[column] = quality[row] if isinstance(quality, list) else quality
             self.times_ms[column] = times[row] if isinstance(times, list) else times
             self.changed[column] = change
+        for column, arrived_ms in update.arrivals_ms or ():
+            self.arrivals[column] = arrived_ms, change
 
     def row(self, group_number: int, column: int) -> Row:
         """Return the row for one tag of this group."""
@@ -212,6 +225,24 @@ class TagImage:
                     ages += first + column, self.now_ms - time_ms
         return changed_values, qualities, ages
 
+    def arrivals(self, change: int, numbers: frozenset[int] | None) -> list[int]:
+        """Return the tags that have received an unsolicited value since update `change`.
+
+        In the flat list, a tag number alternates with the ms since the arrival. A tag is left out if `since`
+        gives it about the same age.
+        """
+        result: list[int] = []
+        for values in self._values:
+            if values.latest <= change:
+                continue
+            for column, (arrived_ms, update) in values.arrivals.items():
+                is_changed, number = values.changed[column] > change, values.first + column
+                if not (is_changed or update > change) or (numbers is not None and number not in numbers):
+                    continue
+                if not is_changed or abs(arrived_ms - (values.times_ms[column] or 0)) > STALE_MS:
+                    result += number, self.now_ms - arrived_ms
+        return result
+
     def stale_groups(self, change: int, numbers: frozenset[int] | None) -> list[int]:
         """Return the groups whose staleness has changed since update `change`.
 
@@ -230,7 +261,7 @@ class TagImage:
 
 
 def format_value(tag: TagInfo, value: PlainValue) -> str:
-    """Format a value for display, using its label if it has one, else the precision of the tag's deadband."""
+    """Format a value for the API, using its label if it has one, else the precision of the tag's deadband."""
     if value is None:
         return "-"
     if isinstance(value, bool):

@@ -83,6 +83,8 @@ class ChangedGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
     values: list[PlainValue]
     quality: int | list[int]
     times_ms: Column = None  # timestamps of the values, if they differ from `read_ms`
+    # In a group that is not polled: the columns that have received a value, changed or not, and when.
+    arrivals_ms: list[tuple[int, int]] | None = None
 
 
 class Changes(msgspec.Struct, frozen=True, array_like=True, tag=4):
@@ -105,6 +107,7 @@ class TagInfo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unit: str = ""
     description: str = ""
     decimals: int | None = None  # decimal places, derived from the deadband; null: as many as the value has
+    shown_decimals: int | None = None  # the tag key `decimals`, which takes precedence on pages
     labels: dict[str, str] = {}  # display text for each value
     flags: dict[str, str] = {}  # display text for each bit
     writable: bool = False

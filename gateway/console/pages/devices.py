@@ -87,6 +87,7 @@ async def show_device(request: PageRequest) -> dict[str, Any]:
     device = _drafted(name, entry, running) if edits else running.get(name) or _not_running(name)
     return {
         "device": device,
+        "actions": () if query.part else await request.fill("device-actions"),
         "tags": tags,
         "query": query,
         "paging": query.pages(total),

@@ -15,6 +15,11 @@ const REFRESH_S = 5;
 const body = document.body;
 export const base = new URL(body.dataset.base || "./", location.href);
 
+const isFromProxy = (response) => !response.ok && !response.headers.get("Content-Type")?.includes("json");
+const proxyProblem = ({ status }) => ({
+  detail: status === 413 ? "a proxy rejected the request as too large: raise its limit, such as client_max_body_size in nginx" : `the console or its proxy responded with status ${status}`,
+});
+
 /**
  * Sends a request to the console's API; a file is sent unchanged. If it is rejected, throws an Error with `status` and `problem`.
  * Pass `parseJson` as `parse` where 64-bit integers must be exact.
@@ -30,7 +35,7 @@ export async function api(method, path, content, { parse = JSON.parse, isRetry =
   } catch {
     throw Object.assign(new Error("the console is not responding"), { status: 0, problem: {} });
   }
-  const parsed = response.status === 204 ? null : parse(await response.text());
+  const parsed = response.status === 204 ? null : isFromProxy(response) ? proxyProblem(response) : parse(await response.text());
   if (!isRetry && (response.status === 401 || parsed?.field === "X-CSRF-Token")) {
     await renew();
     return api(method, path, content, { parse, isRetry: true });

@@ -10,13 +10,17 @@ const SILENT_MS = 3000; // the page shows "not live" after this long without a m
 const HIDDEN_MS = 15000; // a hidden tab disconnects after this long
 const LOST_MS = 15000; // reconnect after this long without a message, even if the socket is still open
 const JUMP_MS = 5000; // a larger difference from the elapsed time means that the gateway's clock was set
+// Reasons of a quality, as in gateway/core/quality.py
+const BLOCKED = 1 << 4;
+const READ_FAILED = 1 << 0 | 1 << 8 | 1 << 10; // comm-lost, no-such-address, config-fault
+const NOT_YET_READ = 1 << 11;
 
 const body = document.body;
 const base = new URL(body.dataset.base || "./", location.href);
 const listeners = new Set();
 const guards = new Set();
 const widgets = new Map(); // tag number → its widgets
-const newest = new Map(); // tag number → { value, quality, time }
+const newest = new Map(); // tag number → { value, quality, time, arrived }
 const digits = new Map(); // tag name → its SteadyDigits
 const readAt = new Map(); // group number → time of the last read, unless it is recent; 0: never read
 
@@ -90,6 +94,7 @@ function applyMessage(message) {
     newest.set(number, { value, quality, time: ages.has(number) ? message.t - ages.get(number) : null });
     for (const entry of widgets.get(number) || []) show(entry, value, quality);
   }
+  for (const [number, age] of pairs(message.e)) if (newest.has(number)) newest.get(number).arrived = message.t - age;
   for (const [number, entries] of widgets) {
     for (const { widget } of entries) write(widget.querySelector(".age"), ageOf(widget, newest.get(number)));
   }
@@ -104,13 +109,21 @@ function show({ widget, format }, value, quality) {
     requestAnimationFrame(() => valueNode.classList.add("fresh"));
   }
   if (valueNode && typeof value === "number" && !format.labels) valueNode.title = Number(text) === value ? "" : String(value);
+  write(widget.querySelector(".exact"), typeof value === "number" && valueNode?.title ? `Exact value: ${value}` : "");
   widget.classList.remove("good", "uncertain", "bad");
   widget.classList.add(levelOf(quality));
   write(widget.querySelector(".quality"), quality || "always" in widget.dataset ? qualityText(quality) : "");
 }
 
+/** Returns the text for "Last read". The gateway also stamps a failed read, which must not look like a response. */
 function ageOf(widget, sample) {
-  if (widget.dataset.comes === "by-itself") return sample?.time ? ageText(now - sample.time) : "";
+  if (sample && levelOf(sample.quality) === "bad") {
+    if (sample.quality & BLOCKED) return "";
+    if (sample.quality & READ_FAILED) return "failed";
+    if (sample.quality & NOT_YET_READ) return ageText(-1);
+  }
+  const arrived = sample?.arrived ?? sample?.time;
+  if (widget.dataset.comes === "by-itself") return arrived ? ageText(now - arrived) : "";
   const read = readAt.get(Number(widget.dataset.group));
   return ageText(read === undefined ? 0 : read === 0 ? -1 : now - read);
 }

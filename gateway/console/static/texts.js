@@ -16,7 +16,7 @@ export function qualityText(quality) {
 }
 
 /**
- * Formats a value as its label, or with the decimals that suit its deadband. `labels` maps values to labels.
+ * Formats a value as its label, or with `decimals`. `labels` maps values to labels.
  * A number without `decimals` has all its digits, or a steady number of them if `digits` is a `SteadyDigits`.
  */
 export function valueText(value, { decimals, labels, digits, isExact } = {}) {
@@ -30,7 +30,7 @@ export function valueText(value, { decimals, labels, digits, isExact } = {}) {
   return Number(text) === 0 && value !== 0 ? significant(value, 2) : text; // only zero is shown as zero
 }
 
-const SIGNIFICANT = 7; // the precision of a 32-bit float
+const SIGNIFICANT = 4; // as in gateway/api/management/number_text.py
 const SMALL = 1e-4; // smaller numbers are written with an exponent
 
 const significant = (value, count) => (Math.abs(value) < SMALL ? value.toExponential(count - 1) : value.toPrecision(count));
@@ -47,7 +47,7 @@ export class SteadyDigits {
   #decimals = 0;
   #mantissa = 0;
 
-  /** Rounds to seven significant digits of the largest value so far, but to at least two decimals. With `isExact` it only pads. */
+  /** Rounds to four significant digits of the largest value so far, but to at least one decimal. With `isExact` it only pads. */
   text(value, isExact = false) {
     const [exponent, mantissa] = shapeOf(value);
     const needed = Math.max(0, mantissa - exponent);
@@ -58,11 +58,11 @@ export class SteadyDigits {
     }
     if (this.#largest < SMALL) return "0";
     this.#decimals = Math.max(this.#decimals, needed);
-    const decimals = Math.min(this.#decimals, Math.max(2, SIGNIFICANT - 1 - shapeOf(this.#largest)[0]));
+    const decimals = Math.min(this.#decimals, Math.max(1, SIGNIFICANT - 1 - shapeOf(this.#largest)[0]));
     const text = value.toFixed(decimals);
     if (needed <= decimals) return text;
     if (isExact) return String(value);
-    return Math.abs(Number(text) - value) > Math.abs(value) / 100 ? significant(value, 3) : text;
+    return Math.abs(Number(text) - value) > Math.abs(value) / 200 ? significant(value, 3) : text;
   }
 }
 

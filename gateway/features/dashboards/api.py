@@ -17,7 +17,16 @@ from gateway.core.alarms import Alarms
 from gateway.core.identity import Identities
 from gateway.core.role import Role
 from gateway.features.dashboards.collection import Collection
-from gateway.features.dashboards.model import FORMER_NAMES_MAX, Dashboard, TrendView, is_same_name
+from gateway.features.dashboards.device_dashboard import device_widgets
+from gateway.features.dashboards.model import (
+    FORMER_NAMES_MAX,
+    Dashboard,
+    TrendView,
+    Widget,
+    dashboard_name,
+    is_same_name,
+    shows_device,
+)
 from gateway.features.dashboards.payloads import (
     DamagedQuery,
     DashboardChange,
@@ -34,6 +43,7 @@ from gateway.features.dashboards.payloads import (
 )
 from gateway.features.dashboards.store import FOLDER, VIEWS_FOLDER, Folder, Listing, Stored, file_text
 from gateway.features.dashboards.tags import WidgetTag, describe_tags
+from gateway.features.dashboards.totals import totals_route
 
 T = TypeVar("T")
 
@@ -71,7 +81,8 @@ def routes(ports: Ports) -> tuple[Route, ...]:
         return describe_tags(ports.host(Configuration).compiled(), ports.service(Alarms), names)
 
     return (
-        *DashboardRoutes(dashboards, describe).routes(),
+        *DashboardRoutes(dashboards, describe, lambda device: device_widgets(ports, device)).routes(),
+        totals_route(ports),
         *TrendViewRoutes(views).routes(),
         *_deletion_routes("/dashboards", "dashboard", dashboards),
         *_deletion_routes("/trend-views", "trend view", views),
@@ -82,10 +93,14 @@ class DashboardRoutes:
     """The routes that read, create and change dashboards."""
 
     def __init__(
-        self, dashboards: Collection[Dashboard], describe: Callable[[Iterable[str]], list[WidgetTag]]
+        self,
+        dashboards: Collection[Dashboard],
+        describe: Callable[[Iterable[str]], list[WidgetTag]],
+        suggest: Callable[[str], list[Widget]],
     ) -> None:
         self._dashboards: Final = dashboards
         self._describe: Final = describe
+        self._suggest: Final = suggest
 
     def routes(self) -> tuple[Route, ...]:
         """Return the routes."""
@@ -150,6 +165,14 @@ class DashboardRoutes:
                 query=TagsQuery,
                 gives=WidgetTags,
             ),
+            Route(
+                method="POST",
+                path="/device-dashboards/{device}",
+                role=Role.OPERATOR,
+                handle=self._create_for_device,
+                summary="Create a dashboard with the name and the main tags of a device, unless it exists.",
+                gives=DashboardSummary,
+            ),
         )
 
     async def _list(self, _request: Request) -> Response:
@@ -177,6 +200,16 @@ class DashboardRoutes:
         dashboard = Dashboard(name=sent.name, widgets=sent.widgets)
         async with self._dashboards.lock:
             return await self._save(request, await self._dashboards.read(), dashboard, None)
+
+    async def _create_for_device(self, request: Request) -> Response:
+        device = request.variables["device"]
+        async with self._dashboards.lock:
+            listing = await self._dashboards.read()
+            dashboard = _validated(Dashboard, name=dashboard_name(device), widgets=self._suggest(device))
+            existing = listing.find(dashboard.name)
+            if existing is not None and shows_device(existing.item.widgets, device):
+                return json_response(DashboardSummary(**_fields(existing)))
+            return await self._save(request, listing, dashboard, None)
 
     async def _change(self, request: Request) -> Response:
         change = request.json(DashboardChange)

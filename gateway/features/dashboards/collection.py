@@ -13,7 +13,7 @@ from gateway.api.management.parts import ManagementParts
 from gateway.api.request import ApiError, Caller
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
-from gateway.features.dashboards.store import DamagedFile, Folder, Item, Listing, Stored
+from gateway.features.dashboards.store import DamagedFile, Folder, Item, Listing, Stored, may_write_format
 
 T = TypeVar("T")
 
@@ -72,6 +72,8 @@ class Collection(Generic[Item]):
             raise ApiError(409, f"a {self._noun} named {namesake.item.name} already exists", field="name")
         if old is None and len(listing.entries) >= self._count_max:
             raise ApiError(409, f"the limit of {self._count_max} {self._noun}s is reached: delete one first")
+        if not may_write_format(item.format_version):
+            raise ApiError(409, "bar charts can be saved once the software update is confirmed")
         action = f"{'create' if old is None else 'change'} {self._noun}"
         await self._parts.audit.change(caller, action, f"{item.name}: {summary}" if summary else item.name)
         stamped = replace(item, changed_by=caller.name, changed_ms=self._clock.wall_ns() // 1_000_000)

@@ -9,7 +9,14 @@ from gateway.core.feature import Feature
 FEATURE: Final = Feature(
     contract=1,
     routes=dict.fromkeys(
-        ("/api/v1/dashboards", "/api/v1/dashboard-tags", "/api/v1/trend-views"), "api:routes"
+        (
+            "/api/v1/dashboards",
+            "/api/v1/dashboard-tags",
+            "/api/v1/dashboard-totals",
+            "/api/v1/device-dashboards",
+            "/api/v1/trend-views",
+        ),
+        "api:routes",
     ),
     pages=("pages:PAGES",),
     change_plan="removal:consequences",

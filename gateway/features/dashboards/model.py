@@ -5,8 +5,10 @@ Each struct validates itself, so the same rules apply to a request and to a file
 
 from __future__ import annotations
 
+import hashlib
 import math
 import unicodedata
+from collections.abc import Iterable
 from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
@@ -21,13 +23,21 @@ WIDGETS_MAX: Final = 60
 # Limit (Dashboards): Alarm lists on one dashboard.
 # Beyond: 400.
 ALARM_LISTS_MAX: Final = 4
+# Limit (Dashboards): Bars in one bar chart.
+# Beyond: 400.
+BARS_MAX: Final = 62
 TREND_TAGS_MAX: Final = 8  # the limit of `GET /history`
 FORMER_NAMES_MAX: Final = 5
+BARS_FORMAT: Final = 2
 COLUMNS: Final = 6
 ROWS_MAX: Final = 4
 HOUR_MS: Final = 3_600_000
 
-Kind: TypeAlias = Literal["value", "gauge", "state", "setpoint", "trend", "alarms"]
+Kind: TypeAlias = Literal["value", "gauge", "state", "setpoint", "trend", "bars", "alarms"]
+Total: TypeAlias = Literal["delta", "total", "hours", "starts"]  # functions of the history
+Period: TypeAlias = Literal["1h", "6h", "8h", "12h", "day", "week", "month"]
+DayStart: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"^([01][0-9]|2[0-3]):[0-5][0-9]$", max_length=5)]
+BarCount: TypeAlias = Annotated[int, msgspec.Meta(ge=2, le=BARS_MAX)]
 TagName: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"^[\w.\-]+/[\w.\-]+(?!\n)$", max_length=400)]
 Span: TypeAlias = Annotated[int, msgspec.Meta(ge=1000, le=20 * 366 * 24 * HOUR_MS)]
 
@@ -37,14 +47,18 @@ SIZES: Final[dict[Kind, tuple[int, int]]] = {
     "state": (1, 1),
     "setpoint": (1, 1),
     "trend": (3, 2),
+    "bars": (3, 2),
     "alarms": (3, 2),
 }
 """The default width and height of each kind of widget, in columns and rows."""
+BAR_COUNTS: Final[dict[Period, int]] = {"1h": 24, "6h": 8, "8h": 9, "12h": 8, "day": 7, "week": 5, "month": 6}
+"""The default number of bars."""
 _OPTIONS: Final[dict[str, tuple[Kind, ...]]] = {
-    "decimals": ("value", "gauge", "trend"),  # a set-point shows exactly what was written
+    "decimals": ("value", "gauge", "trend", "bars"),  # a set-point shows exactly what was written
     "low": ("gauge",),
     "high": ("gauge",),
     "span_ms": ("trend",),
+    **dict.fromkeys(("function", "every", "day_start", "count"), ("bars",)),
     "device": ("alarms",),
     "priority": ("alarms",),
 }
@@ -64,6 +78,10 @@ class Widget(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forb
     span_ms: Span | None = None  # of a trend; default: one hour
     device: str = ""  # an alarm list shows only this device
     priority: Literal["", "medium", "high", "urgent"] = ""  # the lowest priority in an alarm list
+    function: Total | None = None  # of a bar chart; default: delta
+    every: Period | None = None  # the period of a bar; default: day
+    day_start: DayStart | None = None  # the local time at which a day, or its first shift, starts
+    count: BarCount | None = None  # the number of bars
 
     def __post_init__(self) -> None:
         _check_text("title", self.title, NAME_MAX)
@@ -77,6 +95,11 @@ class Widget(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forb
             self.low is None or self.high is None or not 0 < self.high - self.low < math.inf
         ):
             raise ValueError("Expected a scale with low below high")
+        if self.kind == "bars":
+            every = self.every or "day"
+            defaults = {"function": "delta", "every": every, "day_start": "00:00", "count": BAR_COUNTS[every]}
+            for option, default in defaults.items():
+                force_setattr(self, option, getattr(self, option) or default)
         width, height = SIZES[self.kind]
         force_setattr(self, "width", self.width or width)
         force_setattr(self, "height", self.height or height)
@@ -95,6 +118,11 @@ class Saved(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbi
     def __post_init__(self) -> None:
         force_setattr(self, "name", checked_name(self.name))
 
+    @property
+    def format_version(self) -> int:
+        """The oldest version of the format `dashboards` that can hold this item."""
+        return 1
+
 
 class Dashboard(Saved, frozen=True, kw_only=True):
     """A named page of widgets, in reading order."""
@@ -108,6 +136,11 @@ class Dashboard(Saved, frozen=True, kw_only=True):
             raise ValueError(f"Expected at most {WIDGETS_MAX} widgets, got {len(self.widgets)}")
         if (lists := sum(widget.kind == "alarms" for widget in self.widgets)) > ALARM_LISTS_MAX:
             raise ValueError(f"Expected at most {ALARM_LISTS_MAX} alarm lists, got {lists}")
+
+    @property
+    def format_version(self) -> int:
+        """The oldest version of the format `dashboards` that can hold these widgets."""
+        return BARS_FORMAT if any(widget.kind == "bars" for widget in self.widgets) else 1
 
     @property
     def tags(self) -> list[str]:
@@ -134,6 +167,18 @@ def checked_name(text: str) -> str:
     if not name.strip(".") or "/" in name or "\\" in name:
         raise ValueError(f"Expected a name that is not empty, not only dots, and has no slash, got {name!r}")
     return name
+
+
+def dashboard_name(device: str) -> str:
+    """Return the name of a device's dashboard. Long names are shortened, and remain distinct."""
+    if len(device) <= NAME_MAX:
+        return device
+    return f"{device[: NAME_MAX - 7]}-{hashlib.sha256(device.encode()).hexdigest()[:6]}"
+
+
+def shows_device(widgets: Iterable[Widget], device: str) -> bool:
+    """Return whether a widget shows a tag of the device. After a rename, a namesake may show another one."""
+    return any(tag.startswith(f"{device}/") for widget in widgets for tag in widget.tags)
 
 
 def is_same_name(first: str, second: str) -> bool:

@@ -15,7 +15,8 @@ from msgspec.structs import replace
 from gateway.api.management.tag_image import Row
 from gateway.api.request import ApiError
 from gateway.console.page import Page, PageRequest, Panel
-from gateway.features.dashboards.model import COLUMNS, HOUR_MS, Widget
+from gateway.features.dashboards.model import COLUMNS, HOUR_MS, Widget, dashboard_name, shows_device
+from gateway.features.dashboards.units import total_unit
 
 ALARM_ROWS: Final = 30  # per alarm list; the page shows as many as fit, and counts the others
 
@@ -134,7 +135,7 @@ def _tile(
     is_wall: bool,
 ) -> Tile:
     by_name = {name: request.image.find(name) for name in widget.tags}
-    rows = [_rounded(row, widget.decimals) for row in by_name.values() if row is not None]
+    rows = [_rounded(row, widget) for row in by_name.values() if row is not None]
     known = [facts[row.name] for row in rows if row.name in facts]
     limits = [{"tag": tag["name"], **limit} for tag in known for limit in tag["limits"]]
     may_write = not is_wall and any(row.tag.writable and request.visitor.may(row.tag.role) for row in rows)
@@ -173,10 +174,11 @@ def _has_device(request: PageRequest, name: str) -> bool:
     return catalogue is not None and any(group.device == name for group in catalogue.groups)
 
 
-def _rounded(row: Row, decimals: int | None) -> Row:
-    if decimals is None or row.tag.type != "float":
+def _rounded(row: Row, widget: Widget) -> Row:
+    """Apply a widget's decimals. A set-point has none, because it shows exactly what was written."""
+    if row.tag.type != "float" or (widget.decimals is None and widget.kind != "setpoint"):
         return row
-    return replace(row, tag=replace(row.tag, decimals=decimals))
+    return replace(row, tag=replace(row.tag, decimals=None, shown_decimals=widget.decimals))
 
 
 def _heading(widget: Widget, rows: list[Row]) -> tuple[str, str]:
@@ -189,6 +191,13 @@ def _heading(widget: Widget, rows: list[Row]) -> tuple[str, str]:
     title = (rows[0].tag.description if rows else "") or tag
     if widget.kind == "trend":
         return title if len(widget.tags) == 1 else "Trend", f"last {span_text(widget.span_ms or HOUR_MS)}"
+    if widget.kind == "bars":
+        unit, _ = total_unit(str(widget.function), rows[0].tag.unit if rows else "")
+        amount = {"hours": "hours on", "starts": "starts"}.get(str(widget.function), unit or "increase")
+        period = {"1h": "hour", "6h": "shift", "8h": "shift", "12h": "shift"}.get(
+            str(widget.every), widget.every
+        )
+        return title, f"{device}, {amount} per {period}"
     return title, device if (widget.title or title) == tag else name
 
 
@@ -201,6 +210,19 @@ async def _show_tag_pin(request: PageRequest) -> dict[str, Any]:
 
 async def _show_trend_pin(request: PageRequest) -> dict[str, Any]:
     return {"may_pin": _may_edit(request) and "tag" in request.request.query_params, "pinned_tag": ""}
+
+
+async def _show_device_button(request: PageRequest) -> dict[str, Any]:
+    device, name = request.request.path_params["device"], ""
+    try:
+        dashboard = await request.read(f"/dashboards/{quote(dashboard_name(device), safe='')}")
+    except ApiError as error:
+        if error.problem.status != 404:
+            raise
+    else:
+        if shows_device(msgspec.convert(dashboard.get("widgets", ()), list[Widget]), device):
+            name = dashboard["name"]
+    return {"dashboard": name, "dashboard_device": device, "may_create": _may_edit(request)}
 
 
 PAGES: Final = (
@@ -216,6 +238,7 @@ PAGES: Final = (
     Page(
         path="/dashboards/{name}", template="dashboard.html", show=show_dashboard, scripts=("dashboards.js",)
     ),
+    Panel(slot="device-actions", template="dashboards_device.html", show=_show_device_button),
     Panel(slot="tag-actions", template="dashboards_pin.html", show=_show_tag_pin),
     Panel(slot="trend-actions", template="dashboards_pin.html", show=_show_trend_pin),
 )

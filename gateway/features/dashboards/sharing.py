@@ -11,7 +11,7 @@ import msgspec
 from gateway.api.ports import Ports
 from gateway.core.shared_state import Absence, Entries, Replacement, SharedTable
 from gateway.features.dashboards.model import Dashboard, TrendView
-from gateway.features.dashboards.store import FOLDER, VIEWS_FOLDER, Folder, Item
+from gateway.features.dashboards.store import FOLDER, VIEWS_FOLDER, Folder, Item, may_write_format
 
 
 class SharedFolder(Generic[Item]):
@@ -45,7 +45,10 @@ class SharedFolder(Generic[Item]):
             if old != (None if entry is None else msgspec.json.encode(entry.item)):
                 continue
             if new is not None:
-                self._folder.write(msgspec.json.decode(new, type=self._kind), entry.file if entry else "")
+                item = msgspec.json.decode(new, type=self._kind)
+                if not may_write_format(item.format_version):
+                    continue  # it stays pending
+                self._folder.write(item, entry.file if entry else "")
             elif entry is not None:
                 self._folder.delete(entry.file)
             yield name

@@ -19,6 +19,7 @@ from gateway.core.identity import Identities
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.format_marks import check_file
+from gateway.disk.written_formats import is_on_probation, version_to_write
 from gateway.features.dashboards.identities import with_identities, with_names
 from gateway.features.dashboards.model import Saved, is_same_name
 
@@ -160,6 +161,11 @@ class Folder(Generic[Item]):
 
     def _error(self, file: str, action: str, error: OSError) -> StorageError:
         return StorageError(f"{self.directory / file}: cannot be {action}: {error.strerror or error}")
+
+
+def may_write_format(version: int) -> bool:
+    """Return False while an update can roll back to a release that cannot read this version."""
+    return version <= version_to_write("dashboards") or not is_on_probation()
 
 
 def file_text(item: Saved) -> bytes:

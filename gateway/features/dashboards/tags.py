@@ -10,7 +10,8 @@ import msgspec
 from gateway.config.alarms import TagAlarm
 from gateway.core.alarms import Alarms
 from gateway.core.point import NUMBER_TYPES, Point, ValueType
-from gateway.features.dashboards.model import Kind
+from gateway.features.dashboards.model import Kind, Total
+from gateway.features.dashboards.units import suitable_totals
 from gateway.pipeline.plan.compiled import Compiled
 
 
@@ -37,6 +38,7 @@ class WidgetTag(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     kinds: list[Kind]  # the suitable kinds of widget, the best first
+    totals: list[Total]  # the suitable functions of a bar chart, the best first
     is_float: bool  # a widget can round its values
     low: float  # the default scale of a gauge
     high: float
@@ -47,11 +49,12 @@ class WidgetTag(msgspec.Struct, frozen=True, kw_only=True):
 def describe_tags(compiled: Compiled, alarms: Alarms | None, names: Iterable[str]) -> list[WidgetTag]:
     """Describe the tags that exist among `names`, in order. Without the alarm service, no tag has limits."""
     names = list(dict.fromkeys(names))
-    points = {point.name: point for point in _points(compiled, names)}
+    points = {point.name: point for point in find_points(compiled, names)}
     return [_describe(compiled, alarms, points[name]) for name in names if name in points]
 
 
-def _points(compiled: Compiled, names: Iterable[str]) -> Iterator[Point]:
+def find_points(compiled: Compiled, names: Iterable[str]) -> Iterator[Point]:
+    """Yield the points of the tags that exist among `names`."""
     by_device: dict[str, list[str]] = {}
     for name in names:
         device, _, tag = name.partition("/")
@@ -78,6 +81,7 @@ def _describe(compiled: Compiled, alarms: Alarms | None, point: Point) -> Widget
     return WidgetTag(
         name=point.name,
         kinds=suitable_kinds(point, has_limits=bool(limits)),
+        totals=suitable_totals(point),
         is_float=point.type is ValueType.FLOAT,
         low=low,
         high=high,
@@ -97,6 +101,8 @@ def suitable_kinds(point: Point, *, has_limits: bool) -> list[Kind]:
         kinds = ["gauge", "value", "trend"]
     else:
         kinds = ["value", "gauge", "trend"]
+    if suitable_totals(point):
+        kinds.append("bars")
     return ["setpoint", *kinds] if point.writable else kinds
 
 

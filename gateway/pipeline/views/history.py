@@ -244,7 +244,8 @@ def _functions(text: str) -> tuple[FunctionCall, ...]:
     return calls
 
 
-def _function_results(functions: Sequence[FunctionCall], row: Bucket) -> dict[str, bool | float | None]:
+def function_results(functions: Sequence[FunctionCall], row: Bucket) -> dict[str, bool | float | None]:
+    """Return the result of each function in a span, or None where it has none."""
     results = {}
     for call, state in zip(functions, row.states, strict=True):
         fits = call.name not in BOOLEAN_FUNCTIONS or row.point.type is ValueType.BOOL
@@ -253,7 +254,8 @@ def _function_results(functions: Sequence[FunctionCall], row: Bucket) -> dict[st
     return results
 
 
-def _quality(functions: Sequence[FunctionCall], row: Bucket) -> str:
+def span_quality(functions: Sequence[FunctionCall], row: Bucket) -> str:
+    """Return the quality of a span's aggregates, by the same rules as for a window."""
     if not (row.good_ns or row.count):
         return describe(BAD)
     is_partial = row.good < 1 or row.has_nan or row.is_out_of_order
@@ -309,8 +311,8 @@ def _rows(rows: Sequence[Sample | Gap | Bucket], functions: Sequence[FunctionCal
                 first=to_json_value(row.first),
                 last=to_json_value(row.last),
                 good=1.0 if is_complete else round(row.good, 6),
-                more=_function_results(functions, row) if functions else msgspec.UNSET,
-                quality=_quality(functions, row)
+                more=function_results(functions, row) if functions else msgspec.UNSET,
+                quality=span_quality(functions, row)
                 if functions or row.has_nan or not is_complete
                 else _GOOD_TEXT,
                 recorded_type=point.type.value if is_superseded(point) else msgspec.UNSET,

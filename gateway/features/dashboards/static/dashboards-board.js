@@ -2,6 +2,7 @@
 // Tiles that have not changed stay in place, so charts, the keyboard focus and open dialogs are not disturbed.
 
 import { base } from "./console.js";
+import { fillGrid } from "./dashboards-layout.js";
 import { startTile } from "./dashboards-tiles.js";
 import { findWidgets, isLive, onLive } from "./live.js";
 
@@ -100,15 +101,16 @@ function arrange(tiles) {
     if (grid.children[index] !== tile) grid.insertBefore(tile, grid.children[index] ?? null);
   });
   if (focused?.isConnected && focused !== document.activeElement) focused.focus();
-  countRows();
+  layOut();
   const added = tiles.filter((tile) => !started.has(tile));
   findWidgets();
   for (const tile of added) started.set(tile, startTile(tile));
   if (added.length) grid.dispatchEvent(new CustomEvent("tiles-added", { detail: added }));
 }
 
-/** Sets --rows, with which a wall display scales its type so that all rows fit the screen. */
-function countRows() {
+/** Fills the grid and sets --rows, with which a wall display scales its type so that all rows fit the screen. */
+function layOut() {
+  fillGrid(grid);
   const rows = grid.children.length ? getComputedStyle(grid).gridTemplateRows.split(" ").length : 1;
   document.documentElement.style.setProperty("--rows", rows);
 }
@@ -137,7 +139,7 @@ export function start() {
   setInterval(refreshIfIdle, REFRESH_MS);
   document.addEventListener("visibilitychange", refreshIfIdle);
   addEventListener("resize", () => {
-    countRows();
+    layOut();
     updateTiles();
   });
   arrange([...grid.children]);

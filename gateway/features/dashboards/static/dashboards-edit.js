@@ -161,12 +161,22 @@ function dragToResize(corner, tile) {
   });
 }
 
+/** Returns the nearest tile below (1) or above (-1) a tile, or the tile itself if there is none. */
+function neighbour(tile, direction) {
+  const from = tile.getBoundingClientRect();
+  const candidates = tiles().map((other) => {
+    const { top, bottom, left, right } = other.getBoundingClientRect();
+    return { other, gap: Math.round(direction > 0 ? top - from.bottom : from.top - bottom), offset: Math.max(left - from.left, from.left - right, 0) };
+  });
+  return candidates.filter(({ gap }) => gap >= 0).sort((a, b) => a.offset - b.offset || a.gap - b.gap)[0]?.other ?? tile;
+}
+
 function onHandleKey(event, tile) {
   const [across, down] = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] }[event.key] ?? [];
   if (across === undefined || event.altKey || event.ctrlKey || event.metaKey) return;
   event.preventDefault();
   if (event.shiftKey) resize(tile, ({ width, height }) => [width + across, height + down]);
-  else move(tile, (index) => index + across + down);
+  else move(tile, (index) => (down ? tiles().indexOf(neighbour(tile, down)) : index + across));
 }
 
 function addTools(tile) {

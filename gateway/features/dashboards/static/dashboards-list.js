@@ -2,6 +2,7 @@
 
 import { api, base } from "./console.js";
 import { field, nameInput, openFormDialog } from "./dashboards-dialogs.js";
+import { fillGrid } from "./dashboards-layout.js";
 import { ask } from "./dialogs.js";
 import { element } from "./elements.js";
 
@@ -52,3 +53,5 @@ for (const button of document.querySelectorAll("[data-discards]")) {
     if (await ask({ title: `Discard ${file}?`, text, label: "Discard", act })) location.reload();
   });
 }
+
+document.querySelectorAll(".miniature").forEach(fillGrid);

@@ -1,5 +1,6 @@
 // The live parts of tiles. live.js writes each value and its quality; this module adds gauges, lamps, charts and dialogs.
 
+import { startBars } from "./dashboards-bars.js";
 import { addGauge } from "./dashboards-gauge.js";
 import { gatewayNow, valueAt } from "./live.js";
 import { levelOf, timeText } from "./texts.js";
@@ -17,6 +18,7 @@ export function startTile(tile) {
   const readings = [...tile.querySelectorAll("[data-reading]")];
   let part = {};
   if (widget.kind === "alarms") part = startAlarmList(tile);
+  else if (tile.querySelector(".bar-chart")) part = startBars(tile, widget);
   else if (readings.length) part = widget.kind === "trend" ? startTrend(tile, widget, readings) : startReading(tile, widget, readings[0]);
   return {
     update() {

@@ -4,10 +4,13 @@ import { api } from "./console.js";
 import { field, NAME_MAX, select } from "./dashboards-dialogs.js";
 import { element } from "./elements.js";
 
-const KINDS = { value: "Value", gauge: "Gauge", state: "State", setpoint: "Set-point", trend: "Trend", alarms: "Alarm list" };
+const KINDS = { value: "Value", gauge: "Gauge", state: "State", setpoint: "Set-point", trend: "Trend", bars: "Bar chart", alarms: "Alarm list" };
 const SPANS = [[900000, "15 minutes"], [3600000, "1 hour"], [28800000, "8 hours"], [86400000, "1 day"], [604800000, "1 week"], [2592000000, "30 days"]];
 const PRIORITIES = [["", "all"], ["medium", "medium or higher"], ["high", "high or urgent"], ["urgent", "urgent"]];
 const DECIMALS = [["", "automatic"], ...[0, 1, 2, 3, 4, 5, 6].map((count) => [count, String(count)])];
+const TOTALS = { delta: "Increase of a counter", total: "Sum of a rate, as kW to kWh", hours: "Hours on", starts: "Number of starts" };
+const PERIODS = [["1h", "hour"], ["6h", "shift of 6 hours"], ["8h", "shift of 8 hours"], ["12h", "shift of 12 hours"], ["day", "day"], ["week", "week"], ["month", "month"]];
+const BARS_MAX = 62;
 const TAGS_MAX = 8;
 const RESULTS = 6;
 const DEBOUNCE_MS = 200;
@@ -98,12 +101,21 @@ export async function widgetForm(widget, { searches = false, isExisting = false 
     span: select("span", spans, widget.span_ms ?? 3600000),
     device: element("input", { name: "device", maxLength: 200, autocomplete: "off", value: widget.device ?? "", placeholder: "all devices" }),
     priority: select("priority", PRIORITIES, widget.priority ?? ""),
+    total: select("function", Object.entries(TOTALS)),
+    every: select("every", PERIODS, widget.every ?? "day"),
+    dayStart: element("input", { type: "time", name: "day_start", required: true, value: widget.day_start ?? "00:00" }),
+    count: element("input", { type: "number", name: "count", min: 2, max: BARS_MAX, value: String(widget.count ?? ""), placeholder: "automatic" }),
     width: select("width", counted(COLUMNS, "column"), widget.width),
     height: select("height", counted(ROWS_MAX, "row"), widget.height),
   };
   const titleField = field("Title", controls.title);
   const decimalsField = field("Decimals", controls.decimals);
+  let chosenTotal = widget.function; // undefined: follow the best function for each tag
+  controls.total.addEventListener("change", () => { chosenTotal = controls.total.value; });
+  const totalOf = (tag) => (tag?.totals?.length && (isSeveral() || !tag.totals.includes(chosenTotal)) ? tag.totals[0] : chosenTotal ?? "delta");
+  const periodFields = [field("One bar for each", controls.every), field("Day or first shift starts at", controls.dayStart), field("Number of bars", controls.count)];
   const settings = {
+    bars: [field("Total", controls.total)],
     gauge: [field("Scale from", low), field("Scale to", high)],
     trend: [field("Time range", controls.span, "field full")],
     alarms: [field("Device", controls.device), field("Priority", controls.priority)],
@@ -145,8 +157,11 @@ export async function widgetForm(widget, { searches = false, isExisting = false 
       radio.parentElement.hidden = radio.disabled && !searches;
     }
     for (const [name, nodes] of Object.entries(settings)) hidden(nodes, name !== kind() || isSeveral());
+    hidden(periodFields, kind() !== "bars");
+    for (const option of controls.total.options) option.hidden = option.disabled = tags[0]?.totals?.includes(option.value) === false;
+    controls.total.value = totalOf(tags[0]);
     hidden([titleField], isSeveral());
-    hidden([decimalsField], !["value", "gauge", "trend"].includes(kind()) || !tags.some((tag) => tag.is_float));
+    hidden([decimalsField], kind() !== "bars" && (!["value", "gauge", "trend"].includes(kind()) || !tags.some((tag) => tag.is_float)));
     titleField.classList.toggle("full", decimalsField.hidden);
     if (search) hidden([search], kind() === "alarms");
     chips.hidden = kind() === "alarms" || !tags.length;
@@ -164,6 +179,10 @@ export async function widgetForm(widget, { searches = false, isExisting = false 
     if (!tags.length) throw new Error("Choose a tag from the list.");
     if (kind() === "trend") return [{ ...common, tags: tags.map((tag) => tag.name), span_ms: Number(controls.span.value) }];
     return tags.map((tag) => {
+      if (kind() === "bars") {
+        const period = { every: controls.every.value, day_start: controls.dayStart.value, count: controls.count.valueAsNumber || null };
+        return { ...common, tags: [tag.name], function: totalOf(tag), ...period };
+      }
       if (kind() !== "gauge") return { ...common, tags: [tag.name] };
       const scale = isSeveral() ? { low: tag.low, high: tag.high } : { low: low.valueAsNumber, high: high.valueAsNumber };
       if (!(scale.low < scale.high)) throw new Error("The scale must end above its start.");
@@ -173,6 +192,6 @@ export async function widgetForm(widget, { searches = false, isExisting = false 
 
   update();
   const size = isExisting ? [field("Width", controls.width), field("Height", controls.height)] : [];
-  const fields = element("div", { className: "widget-settings" }, titleField, decimalsField, Object.values(settings), size);
+  const fields = element("div", { className: "widget-settings" }, titleField, decimalsField, Object.values(settings), periodFields, size);
   return { nodes: [search, chips, kinds, note, fields], widgets };
 }

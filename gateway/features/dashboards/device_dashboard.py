@@ -1,0 +1,108 @@
+"""Chooses the widgets for the dashboard of a device."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
+from typing import Final
+
+from msgspec.structs import replace
+
+from gateway.api.ports import Configuration, Ports
+from gateway.api.request import ApiError
+from gateway.core.alarms import Alarms
+from gateway.core.point import NUMBER_TYPES, Point, ValueType
+from gateway.features.dashboards.model import BARS_FORMAT, COLUMNS, Widget
+from gateway.features.dashboards.store import may_write_format
+from gateway.features.dashboards.tags import WidgetTag, describe_tags
+from gateway.features.dashboards.totals import recording_problem
+from gateway.features.dashboards.units import ACTIVE_ENERGY, ACTIVE_POWER
+
+TILES: Final = 12  # with the charts and the alarm list, these fill a wall display
+CANDIDATES_MAX: Final = 5000  # further tags are not ranked, because that would delay the event loop
+_TREND_TAGS: Final = 3
+
+
+def device_widgets(ports: Ports, device: str) -> list[Widget]:
+    """Return the widgets for a device of the running configuration. Raises `ApiError` if it has no tags."""
+    compiled, alarms = ports.host(Configuration).compiled(), ports.service(Alarms)
+    layouts = [layout for layout in compiled.shown if layout.device == device and not layout.is_inner]
+    specs = compiled.site.devices[device].tags if device in compiled.site.devices else {}
+    positions = {tag: position for position, tag in enumerate(specs)}
+    candidates = islice((point for layout in layouts for point in layout.points), CANDIDATES_MAX)
+
+    def has_value(point: Point) -> bool:
+        reading = ports.read(device, point.tag)
+        return reading is not None and reading.value is not None
+
+    points = _main_points(
+        sorted(candidates, key=lambda point: positions.get(point.tag, len(positions))),
+        has_alarm=lambda point: point.tag in specs and specs[point.tag].model.alarm is not None,
+        has_value=has_value,
+    )
+    if not points:
+        raise ApiError(404, f"{device:.200} has no running tags: add some, and apply your changes first")
+    units = [point.unit for point in points]
+    names = [point.name for point in sorted(points, key=lambda point: units.index(point.unit))]
+    tiles = [_tile(tag) for tag in describe_tags(compiled, alarms, names)]
+    charts = _charts(
+        points, lambda point: may_write_format(BARS_FORMAT) and not recording_problem(ports, point)
+    )
+    alarm_lists = [] if alarms is None else [Widget(kind="alarms", device=device, height=1)]
+    if len(tiles) < COLUMNS:  # no chart may move up into the row of values
+        width, spare = divmod(COLUMNS, len(tiles))
+        tiles = [replace(tile, width=width + (index < spare)) for index, tile in enumerate(tiles)]
+    return [*tiles[:COLUMNS], *charts, *tiles[COLUMNS:], *alarm_lists]
+
+
+def _main_points(
+    points: Sequence[Point], *, has_alarm: Callable[[Point], bool], has_value: Callable[[Point], bool]
+) -> list[Point]:
+    """Return the most informative tags of a device, the best first.
+
+    Tags with alarms come first, and those without a value last. Units take turns, so that twelve voltages do
+    not displace the only temperature.
+    """
+    turns: Counter[tuple[bool, str]] = Counter()
+
+    def rank(point: Point) -> tuple[int, ...]:
+        is_state = point.type is ValueType.BOOL or bool(point.labels or point.states)
+        is_missing = not has_value(point)
+        group = is_missing, "state" if is_state else point.unit
+        turns[group] += 1
+        return (
+            not has_alarm(point),
+            is_missing,
+            not (point.unit or is_state or point.writable),
+            not (is_state or point.type in NUMBER_TYPES),
+            turns[group],
+            not ACTIVE_POWER.fullmatch(point.unit),
+            not ACTIVE_ENERGY.fullmatch(point.unit),
+            not is_state,
+        )
+
+    return sorted(points, key=rank)[:TILES]
+
+
+def _tile(tag: WidgetTag) -> Widget:
+    if tag.kinds[0] == "gauge":
+        return Widget(kind="gauge", tags=(tag.name,), low=tag.low, high=tag.high, height=1)
+    return Widget(kind=tag.kinds[0], tags=(tag.name,))
+
+
+def _charts(points: Sequence[Point], has_totals: Callable[[Point], bool]) -> Iterator[Widget]:
+    """Yield at most two charts: trends of the first units, and the daily energy."""
+    numbers = [
+        point
+        for point in points
+        if point.type in NUMBER_TYPES and not (point.labels or point.states or point.flags)
+    ]
+    meters = [point for point in numbers if ACTIVE_ENERGY.fullmatch(point.unit)]
+    meter = next(filter(has_totals, meters), None)
+    units = list(dict.fromkeys(point.unit for point in numbers if point not in meters))
+    for unit in units[: 2 if meter is None else 1]:
+        names = [point.name for point in numbers if point.unit == unit]
+        yield Widget(kind="trend", tags=tuple(names[:_TREND_TAGS]))
+    if meter is not None:
+        yield Widget(kind="bars", tags=(meter.name,))

@@ -1,0 +1,236 @@
+"""Bar charts, the dashboard of a device and `decimals`, on a whole gateway in virtual time."""
+
+import asyncio
+import json
+import struct
+from datetime import datetime
+from urllib.parse import urlencode
+
+import pytest
+
+from gateway.api.management.catalogue import catalogue
+from gateway.api.management.router import Router
+from gateway.api.ports import Configuration
+from gateway.api.request import Caller, Request
+from gateway.core.role import Role
+from gateway.features.dashboards.api import routes
+from gateway.features.dashboards.units import total_unit
+from tests.simulation.gateway.machine import Machine
+from tests.simulation.gateway.network import HOST
+from tests.virtual_time import run
+
+TAGS = {
+    "energy": {"at": "hr:0", "type": "uint16", "unit": "kWh", "invalid": [9999]},
+    "power": {"at": "hr:1", "type": "uint16", "unit": "kW", "scale": 0.1, "invalid": [9999]},
+    "on": {"at": "hr:2", "type": "bool", "bit": 0},
+}
+PARTIAL = "uncertain/partial"
+
+
+class Meter(asyncio.Protocol):
+    def __init__(self, site):
+        self.site = site
+
+    def connection_made(self, transport):
+        self.transport = transport
+        self.site.connections += 1
+
+    def data_received(self, data):
+        values = struct.pack(">3H", self.site.energy, self.site.power, 1)[2 * data[9] :][: 2 * data[11]]
+        self.transport.write(data[:4] + bytes([0, 3 + len(values), data[6], 3, len(values)]) + values)
+
+
+class Site(Machine):
+    energy, power, connections = 1000, 20, 0
+
+    async def use(self, tags=TAGS, *, name="meter", match="*/*", **devices):
+        devices[name] = {"host": "127.0.0.1:5020", "unit": 1, "uid": "meter", "tags": tags}
+        config = {
+            "version": 1,
+            "gateway": {"name": "gw", "time_zone": "Europe/Berlin"},
+            "scan": {"normal": "5s"},
+            "journal": {"history": {"keep": "30d", "match": [match], "compact": False}},
+            "devices": devices,
+        }
+        self.configure(json.dumps(config))
+        assert not await (self.reload() if self.is_running else self.start())
+        await asyncio.sleep(12)
+
+    async def skip_to(self, time):
+        """Let time pass in one step. A stopped gateway stays stopped."""
+        seconds = datetime.fromisoformat(time).timestamp() - self.clock.wall_ns() / 1e9
+        if self.is_running:
+            self.pause()
+        await asyncio.sleep(seconds)
+        if self.is_running:
+            self.resume()
+        await asyncio.sleep(12)
+
+    async def count(self, *readings):
+        for self.energy in readings:
+            await asyncio.sleep(12)
+
+    async def api(self, method, path, **query):
+        caller = Caller(name="otto", role=Role.OPERATOR)
+        request = Request(caller=caller, method=method, path=path, query=urlencode(query), body=b"")
+        response = await self.call(lambda: Router(routes(self.gateway._ports)).respond(request))
+        return response.code, json.loads(response.body)
+
+    async def bars(self, tag="meter/energy", **query):
+        code, totals = await self.api("GET", "/dashboard-totals", tag=tag, **query)
+        assert code == 200, totals
+        return [(bar["value"], bar["quality"]) for bar in totals["bars"]]
+
+
+def play(folder, story, start="2026-05-01T12:00+02:00"):
+    async def main():
+        site = Site(1, folder, true_start_ns=int(datetime.fromisoformat(start).timestamp()) * 10**9 + 10**8)
+        await asyncio.get_running_loop().create_server(lambda: Meter(site), HOST, 5020)
+        await site.use()
+        try:
+            await story(site)
+        finally:
+            await site.stop()
+
+    run(main())
+
+
+def test_resets_bad_values_and_outages_never_give_a_good_bar(tmp_path):
+    async def story(site):
+        days = {1: [1005], 2: [1015], 3: [1020, 3, 4], 4: [], 5: [6, 9999], 7: [30], 8: [37], 9: [38]}
+        for day, readings in days.items():
+            await site.skip_to(f"2026-05-0{day}T13:00:02+02:00")
+            await site.count(*readings)
+        await site.stop()
+        await site.skip_to("2026-05-11T13:00+02:00")
+        site.energy = 58
+        await site.use()
+        assert await site.bars(count=12) == [
+            (None, "bad"),  # before the first start
+            (5, PARTIAL),
+            (10, "good"),
+            (9, PARTIAL),  # a reset
+            (0, "good"),
+            (2, PARTIAL),
+            (None, "bad"),  # invalid all day
+            (24, PARTIAL),
+            (7, "good"),
+            (1, PARTIAL),
+            (None, "bad"),  # not running
+            (20, PARTIAL),
+        ]
+        assert await site.bars(every="month", count=2) == [(None, "bad"), (78, PARTIAL)]
+        assert await site.bars(count=4) == (await site.bars(count=12))[-4:]
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize(("month", "day", "extra"), [("03", 29, -1), ("10", 25, 1)])
+def test_days_and_shifts_follow_daylight_saving(tmp_path, month, day, extra):
+    async def story(site):
+        async def hours(**query):
+            return (await site.bars("meter/on", function="hours", **query))[:-1]
+
+        await site.skip_to(f"2026-{month}-{day + 1}T01:10:02+00:00")
+        assert await hours(count=3) == [(24, "good"), (24 + extra, "good")]
+        shifts = await hours(every="8h", day_start="06:30", count=5)
+        assert shifts == [(length, "good") for length in (8, 8 + extra, 8, 8)]
+        assert await hours(every="1h", count=40) == [(1, "good")] * 39
+        _, energy = await site.api("GET", "/dashboard-totals", tag="meter/power", function="total", count=2)
+        first, current = energy["bars"]
+        assert (energy["unit"], first["value"], current["quality"]) == ("kWh", 2 * (24 + extra), "good")
+        assert first["from"].startswith(f"2026-{month}-{day}T00:00:00+")
+
+    play(tmp_path, story, f"2026-{month}-{day - 2}T12:00+00:00")
+
+
+def test_bars_follow_a_rename_and_never_mix_units(tmp_path):
+    async def story(site):
+        await site.count(1005)
+        await site.use(TAGS | {"energy": TAGS["energy"] | {"unit": "Wh", "scale": 1000}}, name="main")
+        await site.count(1006)
+        assert (await site.bars("main/energy"))[-1] == (6000, PARTIAL)
+        await site.use(TAGS | {"energy": TAGS["energy"] | {"unit": "m³"}})
+        await site.count(1008)
+        assert (await site.bars())[-1] == (2, PARTIAL)
+
+    play(tmp_path, story)
+
+
+def test_totals_that_cannot_be_known_are_rejected(tmp_path):
+    async def story(site):
+        await site.use(match="meter/power")
+        for query, code, text in [
+            ({"tag": "meter/energy"}, 409, "does not include meter/energy"),
+            ({"tag": "meter/gone"}, 404, "unknown tag"),
+            ({"function": "hours"}, 400, "expected total or delta"),
+            ({"count": 63}, 400, "62"),
+            ({"day_start": "24:00"}, 400, "day_start"),
+        ]:
+            status, problem = await site.api("GET", "/dashboard-totals", **{"tag": "meter/power"} | query)
+            assert (status, text in problem["detail"]) == (code, True), problem
+
+    play(tmp_path, story)
+
+
+def test_the_sum_of_a_rate_has_the_right_unit():
+    units = {"kW": ("kWh", 1), "l/min": ("l", 60), "m³/h": ("m³", 1), "kg/s": ("kg", 3600), "K": ("K·h", 1)}
+    assert {unit: total_unit("total", unit) for unit in units} == units
+
+
+def test_a_device_gets_one_dashboard_of_its_main_tags(tmp_path):
+    async def story(site):
+        voltages = {f"u{number}": {"at": "hr:1", "type": "uint16", "unit": "V"} for number in range(70)}
+        absent = {"at": "hr:2", "type": "uint16", "unit": "Hz", "invalid": [1]}
+        await site.use({"absent": absent} | voltages | TAGS)
+        code, dashboard = await site.api("POST", "/device-dashboards/meter")
+        widgets = [(widget["kind"], *widget.get("tags", ())) for widget in dashboard["widgets"]]
+        assert code == 201
+        assert widgets[:3] == [("value", "meter/power"), ("value", "meter/energy"), ("state", "meter/on")]
+        assert widgets[6:8] == [("trend", "meter/power"), ("bars", "meter/energy")]
+        assert ("value", "meter/absent") not in widgets
+        assert await site.api("POST", "/device-dashboards/meter") == (200, dashboard)
+        assert (await site.api("POST", "/device-dashboards/other"))[0] == 404
+        await site.use(name="m" * 64, match="*/power")
+        code, unrecorded = await site.api("POST", f"/device-dashboards/{'m' * 64}")
+        assert (code, "bars" in str(unrecorded)) == (201, False)
+
+    play(tmp_path, story)
+
+
+def test_changing_decimals_restarts_and_rounds_nothing(tmp_path):
+    async def story(site):
+        async def use(**keys):
+            peak = {"expr": "max(meter/power)", "every": "1h"} | keys
+            half = {"expr": "meter/power / 2"} | keys
+            await site.use(
+                {name: tag | keys for name, tag in TAGS.items()}, sums={"tags": {"peak": peak, "half": half}}
+            )
+
+        site.power = 77
+        await use()
+        site.power, connections = 23, site.connections
+        await asyncio.sleep(12)
+        await use(decimals=0)
+        ports = site.gateway._ports
+        assert (site.connections, ports.read("meter", "power").value) == (connections, 2.3)
+        compiled = ports.host(Configuration).compiled()
+        groups = catalogue(1, compiled.site, compiled.shown, compiled.writables).groups
+        rounded = {tag.name for group in groups for tag in group.tags if tag.shown_decimals == 0}
+        assert rounded == {"power", "peak", "half"}
+        await asyncio.sleep(120)
+        assert ports.read("sums", "peak").value == 7.7
+
+    play(tmp_path, story, "2026-05-01T12:58+02:00")
+
+
+def test_no_bar_chart_is_saved_while_an_update_can_roll_back(rig, monkeypatch, tmp_path):
+    dashboard = {"name": "Energy", "widgets": [{"kind": "bars", "tags": ["meter/energy"]}]}
+    monkeypatch.setenv("EDGE_GATEWAY_FORMATS", "log=2")
+    monkeypatch.setattr("gateway.disk.written_formats.INSTALLED_UPDATES", tmp_path)
+    (tmp_path / "formats.env").touch()
+    assert rig.request("POST /dashboards", dashboard)[0] == 409
+    [widget] = rig.create("Values", {"kind": "value", "tags": ["meter/energy"]})["widgets"]
+    assert set(widget) == {"kind", "tags", "width", "height"}
+    (tmp_path / "formats.env").unlink()
+    assert rig.request("POST /dashboards", dashboard)[0] == 201
