@@ -167,6 +167,8 @@ RULES = (
           _row_getter("console pages", _extra("rows")), 200.0, ""),
     _Rule("console, editor page, compressed", "console pages",
           _row_getter("console pages", _extra("editor kb")), 220.0, "kB"),
+    _Rule("console, saving one edit with 100,000 tags vs 1,000", "console edit",
+          _row_getter("console edit", _extra("save x")), 3.0, "x"),
     _Rule("console, largest trend response", "console pages",
           _row_getter("console pages", _extra("trend kb")), 60.0, "kB"),
     _Rule("Modbus client, CPU per read of 120 registers", "modbus client",

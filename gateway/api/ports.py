@@ -98,6 +98,8 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     compiled: Callable[[], Compiled]
     # validates the configuration with the given files replaced (dry run)
     try_out: Callable[[Mapping[str, bytes | None]], Awaitable[ConfigDryRunResult]]
+    # the same without the effect, at a cost that depends mostly on what has changed
+    validate: Callable[[Mapping[str, bytes | None]], Awaitable[ConfigDryRunResult]]
     plan: Callable[[bytes], Awaitable[Plan]]  # the change plan for a packed description
     reload: Callable[[], Awaitable[Sequence[str]]]  # waits for the reload and returns its errors
     restart: Callable[[], None]  # shuts down gracefully and starts again

@@ -11,7 +11,7 @@ from typing import Final
 from gateway.config.device_texts import TAGS, DeviceText, DeviceTexts, LazyMapping
 from gateway.config.site import DeviceSpec
 from gateway.config.tag_tables import TagTable
-from gateway.config.tree import Key, Mapping
+from gateway.config.tree import Key, Mapping, without
 from gateway.config.version import entry
 
 _COMPRESSION_LEVEL: Final = (
@@ -48,9 +48,13 @@ class DeviceCache:
         """
         text = self._previous.devices.get(name)
         tags = node.items.get(TAGS)
-        if text is None or not isinstance(tags, LazyMapping):
+        digests: dict[object, bytes] = {}  # of the devices with this table, by their other keys
+        other_keys = b""
+        if isinstance(tags, TagTable):
+            digests, other_keys = tags.columns.derived, entry(name, without(node, TAGS))
+        if text is None or not (isinstance(tags, LazyMapping) or digests.get(other_keys) == text.written):
             serialised = entry(name, node)
-            digest = _digest(serialised, node)
+            digest = digests[other_keys] = _digest(serialised, node)
             self._last_lookup = digest, serialised, tags
             if text is None or text.written != digest:
                 return None

@@ -72,6 +72,16 @@ class DeviceTags(Mapping[str, "TagSpec"]):
         return msgspec.structs.replace(spec, point=with_device(spec.point, self.device))
 
 
+class OwnTags(dict[str, "TagSpec"]):
+    """The tags of a device that shares none. They do not change, so a reload need not examine them again."""
+
+    __slots__ = ("summaries",)
+
+    def __init__(self, specs: Mapping[str, TagSpec]) -> None:
+        super().__init__(specs)
+        self.summaries: Final[dict[Hashable, Any]] = {}
+
+
 def declared_points(tags: Mapping[str, TagSpec]) -> Iterator[Point]:
     """Return the points of a device. Points that come from a template have no device name."""
     specs = tags.template_tags.specs if isinstance(tags, DeviceTags) else tags
@@ -92,6 +102,16 @@ def per_template(tags: Mapping[str, TagSpec], build: Callable[..., Result], *arg
     return result
 
 
+def summary_of(tags: Mapping[str, TagSpec], build: Callable[[Mapping[str, TagSpec]], Result]) -> Result:
+    """Like `per_template`, for a result that is small enough to be kept for each device."""
+    if not isinstance(tags, OwnTags):
+        return per_template(tags, build)
+    if build not in tags.summaries:
+        tags.summaries[build] = build(tags)
+    result: Result = tags.summaries[build]
+    return result
+
+
 def filter_tags(tags: Mapping[str, TagSpec], predicate: Callable[[Tag], bool]) -> Mapping[str, TagSpec]:
     """Return the tags whose model satisfies the predicate, or `tags` itself if all do.
 
@@ -100,5 +120,9 @@ def filter_tags(tags: Mapping[str, TagSpec], predicate: Callable[[Tag], bool]) -
     if isinstance(tags, DeviceTags):
         part = tags.template_tags.subset(predicate)
         return tags if part is tags.template_tags else DeviceTags(tags.device, part)
+    counts = tags.summaries if isinstance(tags, OwnTags) else {}
+    if counts.get(predicate) in {0, len(tags)}:
+        return tags if counts[predicate] == len(tags) else {}
     subset = {name: spec for name, spec in tags.items() if predicate(spec.model)}
+    counts[predicate] = len(subset)
     return tags if len(subset) == len(tags) else subset

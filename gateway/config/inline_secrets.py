@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from difflib import get_close_matches
 from functools import cached_property
@@ -25,6 +26,7 @@ from gateway.config.reader import DEPTH_MAX
 from gateway.config.secret_entries import TEMPLATE, entries_in_text, is_secret_entry
 from gateway.config.secret_fields import SECRET_NAME, Shape, fields_of, marked_keys, root_shape
 from gateway.config.secret_marks import LEFT_OUT, Secret, SecretEntries, SecretInUrl, SecretMark
+from gateway.config.tag_tables import tables_in
 from gateway.config.yaml_spans import Branch, Leaf, Parsed, extract_comments, parse
 
 _DRIVER: Final = re.compile(r"""driver["']?\s*:\s*["']?([\w.-]+)""")
@@ -34,6 +36,8 @@ _NAMES: Final = ("password", "passwd", "passphrase", "secret", "token", "api[_-]
 _LEFT_OUT: Final = re.compile(rf"{LEFT_OUT}|\w+://{LEFT_OUT}\.invalid/")
 _BARE_LOGIN: Final = re.compile(r"[^\s:/]+:(?!//)(\S+)@")  # user:password@host
 _LINE: Final = re.compile(r"[^\r\n]+")
+# Every match of the patterns and of `SECRET_NAME` contains one of these. An escape could spell any of them.
+_CLUES: Final = frozenset({"://", "\\", LEFT_OUT.lower(), "pass", "secret", "token", "key", "auth", "driver"})
 _UNKNOWN: Final = Shape()
 _BY_NAME: Final = Shape(mark=Secret())
 _IN_SECRET_ENTRY: Final = Shape(mark=SecretEntries())  # compared by identity
@@ -78,7 +82,41 @@ def find_suspects(text: str, kinds: Kinds) -> list[InlineSecret]:
 
     Use this for text shown to users, where hiding too much does little harm.
     """
-    return _merge([*find_secrets(text, kinds), *(InlineSecret(*span) for span in assigned_secrets(text))])
+    pieces, starts, shifts, done = [], [0], [0], 0  # `starts` are the offsets of the pieces in `rest`
+    for start, end in _harmless_tables(text, kinds):
+        pieces.append(text[done:start])
+        starts.append(start - shifts[-1])
+        shifts.append(shifts[-1] + end - start)
+        done = end
+    rest = "".join([*pieces, text[done:]])
+    found = _merge([*find_secrets(rest, kinds), *(InlineSecret(*span) for span in assigned_secrets(rest))])
+    return [
+        msgspec.structs.replace(
+            secret,
+            start=secret.start + shifts[bisect_right(starts, secret.start) - 1],
+            end=secret.end + shifts[bisect_left(starts, secret.end) - 1],
+        )
+        for secret in found
+    ]
+
+
+def _harmless_tables(text: str, kinds: Kinds) -> Iterator[Span]:
+    """Yield the tables of tags that contain none of the words by which a secret is found."""
+    if not (tables := tables_in(text)):
+        return
+    words = _CLUES | {
+        key.lower()
+        for path, mark in marked_keys(root_shape(kinds, _DRIVER.findall(text)))
+        if isinstance(mark, SecretMark)
+        for key in (path[-2:] if path[-1] == "url" else path[-1:])
+    }
+    for table, start, end in tables:
+        is_harmless = table.columns.derived
+        if words not in is_harmless:
+            lower = table.columns.text.casefold()
+            is_harmless[words] = not any(word in lower for word in words)
+        if is_harmless[words]:
+            yield start, end
 
 
 def replace_secrets(text: str, secrets: Iterable[InlineSecret], instead: Callable[[str], str]) -> str:

@@ -13,7 +13,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from functools import cache
+from itertools import accumulate
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 from gateway.config.reader import FILE_BYTES_MAX, PositionedError, read, read_text
 from gateway.config.scalars import KEYWORDS, ScalarError, resolve
@@ -67,23 +69,42 @@ class Shape:
         return node
 
 
+class Columns:
+    """The content of a table, which does not depend on its position. It does not change once it is read."""
+
+    __slots__ = ("__weakref__", "addresses", "derived", "descriptions", "names", "shapes", "text")
+
+    def __init__(self, text: str) -> None:
+        self.text: Final = text
+        self.names: Final[list[str]] = []
+        self.shapes: Final[list[Shape]] = []
+        self.addresses: Final[list[Cell]] = []
+        self.descriptions: Final[list[Cell]] = []
+        self.derived: Final[dict[object, Any]] = {}  # small results that other modules cache
+
+
+# An edit reads the files several times. While any tree uses a table, its text is not parsed again.
+_INTERNED: Final = WeakValueDictionary[str, Columns]()
+
+
 class TagTable(Mapping):
     """The `tags` of a device, in columns. `items` and `places` are parsed on first access.
 
     Every name is valid, and every tag is a mapping without `repeat` and without `${`.
     """
 
-    __slots__ = ("_lines", "_text", "addresses", "descriptions", "names", "shapes")
+    __slots__ = ("_lines", "_text", "addresses", "columns", "descriptions", "names", "shapes")
 
-    def __init__(self, place: FilePosition, text: str) -> None:
-        """`text` starts at the beginning of the line of `place`."""
+    def __init__(self, place: FilePosition, columns: Columns) -> None:
+        """The text of `columns` starts at the beginning of the line of `place`."""
         self.place = place
-        self._text: Final = text
+        self.columns: Final = columns
+        self._text: Final = columns.text
         self._lines: dict[str, int] | None = None
-        self.names: Final[list[str]] = []
-        self.shapes: Final[list[Shape]] = []
-        self.addresses: Final[list[Cell]] = []
-        self.descriptions: Final[list[Cell]] = []
+        self.names: Final = columns.names
+        self.shapes: Final = columns.shapes
+        self.addresses: Final = columns.addresses
+        self.descriptions: Final = columns.descriptions
 
     def rows(self) -> Iterator[tuple[str, Shape, Cell, Cell]]:
         """Return the name, shape, `at` and `description` of each tag, in file order."""
@@ -127,9 +148,13 @@ class TableReader:
 
     def read(self, data: bytes, file: str) -> tuple[Node | None, list[PositionedError]]:
         """Parse a file as `reader.read` does, with a `TagTable` for the tags of a device where possible."""
-        text = _plain_text(data) if b"tags:" in data else None
-        root = None if text is None else self._read_with_tables(text, file)
+        root = self.read_tables(data, file)
         return read(data, file) if root is None else (root, [])
+
+    def read_tables(self, data: bytes, file: str) -> Node | None:
+        """Return the tree of a file, or None if it has no tables or needs the ordinary reader."""
+        text = _plain_text(data) if b"tags:" in data else None
+        return None if text is None else self._read_with_tables(text, file)
 
     def _read_with_tables(self, text: str, file: str) -> Node | None:
         """Parse the text with `{}` in place of each table, then insert the tables."""
@@ -160,10 +185,16 @@ class TableReader:
 
     def _table(self, text: str, place: FilePosition) -> TagTable | None:
         """Return the table for a block of tags, or None if the ordinary reader must parse it."""
+        if (columns := _INTERNED.get(text)) is None:
+            if (columns := self._columns(text, place.column - 1)) is None:
+                return None
+            _INTERNED[text] = columns
+        return TagTable(place, columns)
+
+    def _columns(self, text: str, indent: int) -> Columns | None:
         if "${" in text:
             return None
-        table = TagTable(place, text)
-        indent = place.column - 1
+        table = Columns(text)
         shapes, addresses = self._shapes.setdefault(indent, {}), self._addresses
         for name, body in _row_pattern(indent).findall(text if text.endswith("\n") else text + "\n"):
             if not name or name in KEYWORDS or (name[0].isdigit() and _cell(name) != name):
@@ -201,6 +232,30 @@ class TableReader:
             self._credit -= 2  # its row earns one back
             shapes[parts] = _parse_shape(indent, parts)
         return shapes[parts]
+
+
+def tables_in(text: str) -> list[tuple[TagTable, int, int]]:
+    """Return the tables of a file in order, each with the offsets of its start and end in `text`."""
+    data = text.encode(errors="surrogatepass")
+    root = TableReader().read_tables(data, "")
+    devices = root.items["devices"] if isinstance(root, Mapping) else None
+    if not isinstance(devices, Mapping):
+        return []
+    lengths = [0, *accumulate(map(len, text.split("\n")))]  # without the line feeds
+
+    def start_of(line: int) -> int:
+        return lengths[line - 1] + line - 1
+
+    tags = (device.items.get("tags") for device in devices.items.values() if isinstance(device, Mapping))
+    return [
+        (
+            table,
+            start_of(table.place.line),
+            start_of(table.lines()[-1]) if table.columns.text.endswith("\n") else len(text),
+        )
+        for table in tags
+        if isinstance(table, TagTable)
+    ]
 
 
 def _plain_text(data: bytes) -> str | None:

@@ -76,11 +76,18 @@ class ConfigLoader:
         plan = await self._planner.plan(result.description)
         return msgspec.structs.replace(result, effect=result.effect.with_plan(plan), description=b"")
 
-    async def _dry_run(self, files: Mapping[str, bytes | None]) -> ConfigDryRunResult:
+    async def validate(self, files: Mapping[str, bytes | None]) -> ConfigDryRunResult:
+        """Return only the errors and warnings of `dry_run`. Like a reload, this reuses what is unchanged."""
+        return await self._dry_run(files, with_effect=False)
+
+    async def _dry_run(
+        self, files: Mapping[str, bytes | None], *, with_effect: bool = True
+    ) -> ConfigDryRunResult:
         config_dir = main_file(self._path).parent
         instead = {config_dir / name: data for name, data in files.items()}
         size = sum(len(data) for data in files.values() if data is not None)
-        if max(len(self._hub.image), size // TAG_BYTES) > TAGS_MIN:
+        running_tags, written_tags = len(self._hub.image), size // TAG_BYTES
+        if (max(running_tags, written_tags) if with_effect else written_tags - running_tags) > TAGS_MIN:
             return (await dry_run_in_subprocess(self._path, instead, state=self._state)).relative_to(
                 config_dir
             )
@@ -91,6 +98,13 @@ class ConfigLoader:
             layouts=self._active.own_layouts,
         )
         tried = await self._worker.run(
-            partial(dry_run_config, self._path, instead, state=self._state, running=running)
+            partial(
+                dry_run_config,
+                self._path,
+                instead,
+                state=self._state,
+                running=running,
+                with_effect=with_effect,
+            )
         )
         return tried.relative_to(config_dir)

@@ -411,6 +411,7 @@ class Gateway:
             journal=store.directory,
             compiled=lambda: self._active.compiled,
             try_out=loader.dry_run,
+            validate=loader.validate,
             plan=self._planner.plan,
             reload=self._reloader.reload,
             restart=self._restart,

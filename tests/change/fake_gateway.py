@@ -51,6 +51,7 @@ class FakeGateway:
         configuration = SimpleNamespace(
             main_file=self.home / "gateway.yaml",
             try_out=try_out,
+            validate=try_out,
             transaction=lambda: self.transaction,
             restart_pending=lambda: self.pending,
             restart=self._restart,

@@ -24,12 +24,16 @@ class AccessChanges:
         self._config_dir: Final = main_file.parent
         self._state: Final = state
 
-    def check_reading(self, caller: Caller, changes: Mapping[str, bytes | None]) -> None:
-        """Reject validation of a proposal that references protected files, because its errors could quote
-        them.
+    def check_reading(self, caller: Caller, changes: Mapping[str, bytes | None]) -> AccessSettings | None:
+        """Reject validation of a proposal that references protected files, which its errors could quote.
+
+        Return the proposal's settings, or None for an administrator.
         """
-        if caller.role is not Role.ADMINISTRATOR and (after := self._read(changes)).exposures:
+        if caller.role is Role.ADMINISTRATOR:
+            return None
+        if (after := self._read(changes)).exposures:
             _reject_access_to_protected_files(self._read({}), after)
+        return after
 
     def check_writing(
         self,
@@ -37,15 +41,17 @@ class AccessChanges:
         changes: Mapping[str, bytes | None],
         *,
         since: Mapping[str, bytes | None] | None = None,
+        after: AccessSettings | None = None,
     ) -> None:
         """Reject a non-administrator's change to the access settings or to the files that they name.
 
-        `since` has earlier changes to compare with, instead of the files on disk.
+        `since` has earlier changes to compare with, instead of the files on disk. `after` is the result of
+        `check_reading` for the same changes.
         """
         if caller.role is Role.ADMINISTRATOR:
             return
         since = since or {}
-        before, after = self._read(since), self._read(changes)
+        before, after = self._read(since), after or self._read(changes)
         names = [name for name, data in changes.items() if (name, data) not in since.items()]
         written = {real_path(self._config_dir / name) for name in names}
         keys = _differences(before.values, after.values) | _differences(before.files, after.files)

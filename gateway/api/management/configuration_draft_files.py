@@ -49,6 +49,7 @@ class DraftFiles:
         self._main_file: Final = main_file
         self._state: Final = state
         self._workspaces: dict[object, Workspace] = {}
+        self._last_edited: Workspace | None = None  # while it is kept, its tables are not parsed again
 
     def exists(self, user: str) -> bool:
         """Return whether a user has a draft."""
@@ -107,7 +108,8 @@ class DraftFiles:
 
     def workspace(self, draft: OpenDraft) -> Workspace:
         """Parse a draft for editing. Raises `EditError`."""
-        return self._workspace(draft, self._locks(draft))
+        workspace = self._last_edited = self._workspace(draft, self._locks(draft))
+        return workspace
 
     def shared_workspace(self, draft: OpenDraft) -> Workspace:
         """Like `workspace`, but cached, because pages poll. The result must not be edited."""
@@ -120,7 +122,7 @@ class DraftFiles:
 
     def clear_cache(self) -> None:
         """Release the parsed configurations. Any thread may call this."""
-        self._workspaces = {}
+        self._workspaces, self._last_edited = {}, None
 
     def _workspace(self, draft: OpenDraft, locks: Mapping[str, str]) -> Workspace:
         read_only = partial(self._read_only, draft.contents(), locks)

@@ -53,6 +53,7 @@ class Edits(msgspec.Struct, frozen=True, kw_only=True):
     operations: list[Operation] = []
     secrets: dict[str, str] = {}  # values for `credential:NAME`, by name; they take effect with Apply
     dry_run: bool = False  # validate, but do not save
+    effect: bool = True  # also report what applying the draft would do, which takes seconds on a large site
 
 
 class DraftSummary(msgspec.Struct, frozen=True, kw_only=True):
@@ -154,7 +155,7 @@ class EditRoutes:
     async def _edit(self, request: Request) -> Response:
         body = request.json(Edits)
         edited = await self._editor.edit(
-            request.caller, body.operations, body.secrets, is_dry_run=body.dry_run
+            request.caller, body.operations, body.secrets, is_dry_run=body.dry_run, with_effect=body.effect
         )
         return json_response(edited)
 

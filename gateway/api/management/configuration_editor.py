@@ -13,6 +13,7 @@ import msgspec
 from gateway.aio.threads import Worker
 from gateway.api.management.access_changes import AccessChanges
 from gateway.api.management.access_log import AccessLog
+from gateway.api.management.access_settings import AccessSettings
 from gateway.api.management.configuration_draft_files import DraftFiles, OpenDraft
 from gateway.api.management.configuration_drafts import DraftSecrets
 from gateway.api.management.configuration_faults import blocking_faults, faults_with_paths
@@ -54,6 +55,7 @@ class Proposal(msgspec.Struct, frozen=True, kw_only=True):
     before: OpenDraft
     after: OpenDraft
     edit: EditResult
+    access: AccessSettings | None = None  # None for an administrator
 
 
 class Edited(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,6 +82,7 @@ class DraftEditor:
         *,
         access: AccessChanges,
         try_out: TryOut,
+        validate: TryOut,
         worker: Worker,
         clock: Clock,
         log: AccessLog,
@@ -89,6 +92,7 @@ class DraftEditor:
         self._transaction: Final = transaction
         self._access: Final = access
         self._try_out: Final = try_out
+        self._validate: Final = validate
         self._worker: Final = worker
         self._clock: Final = clock
         self._log: Final = log
@@ -132,6 +136,7 @@ class DraftEditor:
         secrets: Mapping[str, str] | None = None,
         *,
         is_dry_run: bool = False,
+        with_effect: bool = True,
     ) -> Edited:
         """Apply operations to the caller's draft and save it, or raise `ApiError` and save nothing.
 
@@ -143,7 +148,7 @@ class DraftEditor:
             else:
                 proposal = await self.propose(caller, operations, secrets)
             await self._authorize(caller, proposal)
-            dry_run = await self._check(proposal.changes)
+            dry_run = await self._check(proposal.changes, with_effect=with_effect)
             errors = await self.faults(proposal, dry_run.errors)
             if errors and proposal.edit.paths:
                 await self._reject_new_errors(proposal, errors)
@@ -224,8 +229,7 @@ class DraftEditor:
         proposal = Proposal(
             changes=self._with_secrets(after), secrets=secrets, before=before, after=after, edit=edit
         )
-        self._access.check_reading(caller, proposal.changes)
-        return proposal
+        return msgspec.structs.replace(proposal, access=self._access.check_reading(caller, proposal.changes))
 
     def _secret(self, name: str, value: str) -> bytes:
         if not is_credential_name(name):
@@ -245,7 +249,9 @@ class DraftEditor:
             return
 
         def check() -> None:
-            self._access.check_writing(caller, proposal.changes, since=self._with_secrets(proposal.before))
+            self._access.check_writing(
+                caller, proposal.changes, since=self._with_secrets(proposal.before), after=proposal.access
+            )
 
         try:
             await self._worker.run(check)
@@ -253,9 +259,11 @@ class DraftEditor:
             await self._log.record(caller.issuer, caller.peer, "edit-configuration", why_not=str(error))
             raise
 
-    async def _check(self, changes: Mapping[str, bytes | None]) -> ConfigDryRunResult:
+    async def _check(
+        self, changes: Mapping[str, bytes | None], *, with_effect: bool = False
+    ) -> ConfigDryRunResult:
         async with self.check_lock:
-            return await self._try_out(changes)
+            return await (self._try_out if with_effect else self._validate)(changes)
 
     async def _faults(self, draft: OpenDraft, lines: Sequence[str]) -> list[Fault]:
         def convert() -> list[Fault]:

@@ -56,6 +56,7 @@ def configuration_resource(
         transaction,
         access=access,
         try_out=configuration.try_out,
+        validate=configuration.validate,
         worker=worker,
         clock=ports.clock,
         log=log,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -12,6 +12,7 @@ import yaml
 from gateway.config.reader import DEPTH_MAX
 from gateway.config.scalars import ScalarError, resolve
 from gateway.config.syntax import describe_yaml_error
+from gateway.config.tag_tables import TagTable, tables_in
 from gateway.config.tree import Atom, Key
 from gateway.config.yaml_spans import line_starts
 from gateway.core.errors import GatewayError
@@ -106,6 +107,25 @@ class Collection(msgspec.Struct, gc=False):
         entry.key, self.by_key[key], self.is_changed = key, entry, True
 
 
+class LazyTags(Collection, gc=False, kw_only=True):
+    """The tags of a device. `entries` and `by_key` are parsed on first access."""
+
+    unread: TagTable | None
+    file: str
+    text: str  # of the whole file
+    span: tuple[int, int]  # the lines of the table
+
+    def __post_init__(self) -> None:
+        del self.entries, self.by_key
+
+    def __getattr__(self, name: str) -> Any:
+        if name not in {"entries", "by_key"}:
+            raise AttributeError(name)
+        node = _Parser(self.file, self.text, [self.span]).root()
+        self.entries, self.by_key, self.unread = node.entries, node.by_key, None
+        return getattr(self, name)
+
+
 Node: TypeAlias = Leaf | Collection
 
 
@@ -168,23 +188,62 @@ class Document:
         self.newline: Final = "\r\n" if text.count("\r\n") * 2 > text.count("\n") else "\n"
         self.lacks_newline: Final = bool(text) and not text.endswith("\n")
         self.text: Final = text + self.newline if self.lacks_newline else text
-        self._lines: Final = line_starts(self.text)
-        self._scalars: Final[dict[str, Atom]] = {}
-        self._next_event: Any = getattr(yaml, "CBaseLoader", yaml.BaseLoader)(self.text).get_event
         try:
-            self.root: Final = self._root()
+            self.root: Final = self._parse()
         except yaml.YAMLError as error:
             problem = describe_yaml_error(error, text)
             reason = f"the file has a syntax error (found {problem.found}, expected {problem.expected})"
             raise EditError(f"{reason}: fix it in the editor", file=name, line=problem.line + 1) from None
-        finally:
-            self._next_event = None
 
     def line_of(self, offset: int) -> int:
         """Return the number of the line that contains an offset, or 0 for `NEW`."""
         return 0 if offset == NEW else self.text.count("\n", 0, offset) + 1
 
-    def _root(self) -> Collection:
+    def _parse(self) -> Collection:
+        """Parse the text. Of each table, only the last tag is read now, because it gives the table's end."""
+        spans, done = [], 0
+        tables: dict[int, tuple[TagTable, int, int]] = {}  # by the offset of the last tag
+        for table, start, end in tables_in(self.text):
+            indent = table.place.column - 1
+            last_line = self.text.rindex(f"\n{' ' * indent}{table.names[-1]}:", start - 1, end) + 1
+            tables[last_line + indent] = table, start, end
+            spans.append((done, start))
+            done = last_line
+        root = _Parser(self.name, self.text, [*spans, (done, len(self.text))]).root()
+        devices = root.by_key["devices"].value if tables else None
+        for device in devices.entries if isinstance(devices, Collection) else ():
+            tags = device.value.by_key.get("tags") if isinstance(device.value, Collection) else None
+            if tags is not None and tags.value.start in tables:
+                table, start, end = tables[tags.value.start]
+                tags.value = tags.written = LazyTags(
+                    is_mapping=True,
+                    start=start + table.place.column - 1,
+                    end=tags.value.end,
+                    unread=table,
+                    file=self.name,
+                    text=self.text,
+                    span=(start, end),
+                )
+        return root
+
+
+class _Parser:
+    """Builds the tree of some whole lines of a file. Offsets refer to the whole file."""
+
+    def __init__(self, name: str, text: str, spans: Sequence[tuple[int, int]]) -> None:
+        self.name: Final = name
+        self.text: Final = text
+        self._lines: Final = [
+            *(start + line for start, end in spans for line in line_starts(text[start:end])[:-2]),
+            spans[-1][1],
+            spans[-1][1],
+        ]
+        self._scalars: Final[dict[str, Atom]] = {}
+        loader = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
+        self._next_event: Any = loader("".join(text[start:end] for start, end in spans)).get_event
+
+    def root(self) -> Collection:
+        """Return the tree. Raises `EditError` and `yaml.YAMLError`."""
         root = Collection(is_mapping=True)
         self._next_event()  # the start of the stream
         if isinstance(self._next_event(), yaml.StreamEndEvent):  # nothing but comments
@@ -255,5 +314,5 @@ class Document:
         return EditError(
             f"the file contains {what}, which the gateway does not support: remove it in the editor",
             file=self.name,
-            line=event.start_mark.line + 1,
+            line=len(line_starts(self.text[: self._offset(event.start_mark)])) - 1,
         )

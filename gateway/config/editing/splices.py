@@ -12,6 +12,7 @@ from gateway.config.editing.document import (
     Document,
     EditError,
     Entry,
+    LazyTags,
     Leaf,
     Node,
     Path,
@@ -28,7 +29,9 @@ from gateway.config.editing.style import (
     is_tags,
 )
 from gateway.config.reader import read_text
-from gateway.config.tree import to_python
+from gateway.config.tag_tables import TableReader
+from gateway.config.tree import Mapping, to_python
+from gateway.config.tree import Node as ReadNode
 
 _COLON: Final = re.compile(r"\s*:")
 _COMMA: Final = re.compile(r"[ \t]*,[ \t]*")
@@ -50,19 +53,35 @@ def edited_text(document: Document) -> str:
     text = splices.text()
     if document.lacks_newline:
         text = text.removesuffix(document.newline)
-    if splices.replacements:
-        node, errors = read_text(text, document.name)
-        data = None if node is None else to_python(node)
-        if (node is None and errors) or not is_same(data or {}, value_of(document.root)):
-            reason = "the YAML here has a form that cannot be changed safely: change it in the editor"
-            if "\r" in document.text.replace("\r\n", ""):
-                reason = "lines end with CR alone, which cannot be changed safely: save the file with LF"
-            raise EditError(
-                reason,
-                file=document.name,
-                line=document.line_of(splices.replacements[0][0]),
-            )
+    if splices.replacements and not _reads_as(text, document):
+        reason = "the YAML here has a form that cannot be changed safely: change it in the editor"
+        if "\r" in document.text.replace("\r\n", ""):
+            reason = "lines end with CR alone, which cannot be changed safely: save the file with LF"
+        raise EditError(
+            reason,
+            file=document.name,
+            line=document.line_of(splices.replacements[0][0]),
+        )
     return text
+
+
+def _reads_as(text: str, document: Document) -> bool:
+    if (root := TableReader().read_tables(text.encode(errors="surrogatepass"), document.name)) is not None:
+        return _has_same_data(root, document.root)
+    node, errors = read_text(text, document.name)
+    data = None if node is None else to_python(node)
+    return not (node is None and errors) and is_same(data or {}, value_of(document.root))
+
+
+def _has_same_data(read: ReadNode, intended: Node) -> bool:
+    """Compare two trees, without parsing the tables whose text is the same."""
+    if isinstance(intended, LazyTags) and intended.unread is not None and intended.unread.has_same_text(read):
+        return True
+    if isinstance(read, Mapping) and isinstance(intended, Collection) and intended.by_key:
+        return read.items.keys() == intended.by_key.keys() and all(
+            _has_same_data(read.items[key], entry.value) for key, entry in intended.by_key.items()
+        )
+    return is_same(to_python(read), value_of(intended))
 
 
 def _gains_tags(node: Node, path: Path) -> bool:

@@ -32,7 +32,7 @@ export async function edit(operations, secrets = {}) {
   await automaticConfirmation();
   let response;
   try {
-    response = await api("POST", "config/edits", { operations, secrets }, { parse: parseJson });
+    response = await api("POST", "config/edits", { operations, secrets, effect: false }, { parse: parseJson });
   } catch (error) {
     throw Object.assign(error, { faults: error.problem?.faults || [] });
   }
@@ -59,7 +59,7 @@ export async function refreshDraft() {
 /** Opens the dialog "Review and apply". */
 export function review() {
   return reviewAndApply(async () => {
-    const { conflicts } = await api("POST", "config/edits", { operations: [] }); // merges what has changed on disk since the draft was started
+    const { conflicts } = await api("POST", "config/edits", { operations: [], effect: false }); // merges what has changed on disk since the draft was started
     const { files, based_on: basis } = await api("GET", "config/draft");
     return { files, basis, conflicts };
   }, async (applied) => {

@@ -86,17 +86,25 @@ class RunningSite(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def dry_run_config(
-    path: Path, instead: Mapping[Path, bytes | None], *, state: Path, running: RunningSite | None = None
+    path: Path,
+    instead: Mapping[Path, bytes | None],
+    *,
+    state: Path,
+    running: RunningSite | None = None,
+    with_effect: bool = True,
 ) -> ConfigDryRunResult:
     """Validate the configuration at `path` with some files replaced. Nothing is written, opened or applied.
 
-    For `instead`, see `staged_kinds`. Pass `running` to find out what would restart.
+    For `instead`, see `staged_kinds`. The unchanged parts of `running` are reused, and the
+    effect is relative to it.
     """
     with staged_kinds(state, instead) as kinds:
-        return _dry_run(path, kinds, running)
+        return _dry_run(path, kinds, running, with_effect=with_effect)
 
 
-def _dry_run(path: Path, kinds: Kinds, running: RunningSite | None) -> ConfigDryRunResult:
+def _dry_run(
+    path: Path, kinds: Kinds, running: RunningSite | None, *, with_effect: bool
+) -> ConfigDryRunResult:
     report = check(path, kinds, before=None if running is None else running.site)
     if report.site is None:
         return ConfigDryRunResult(errors=report.errors, warnings=report.warnings)
@@ -106,11 +114,12 @@ def _dry_run(path: Path, kinds: Kinds, running: RunningSite | None) -> ConfigDry
         compiled = compile_site(report.site, known=links, layouts_known=layouts)
     except ConfigErrors as error:
         return ConfigDryRunResult(errors=error.errors, warnings=report.warnings)
+    effect = _compare(running, compiled) if running is not None and with_effect else None
     return ConfigDryRunResult(
         warnings=(*report.warnings, *report.site.located(dead_ends(compiled))),
         version=report.site.version,
-        effect=None if running is None else _compare(running, compiled),
-        description=b"" if running is None else describe(compiled),
+        effect=effect,
+        description=b"" if effect is None else describe(compiled),
     )
 
 
