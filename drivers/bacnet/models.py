@@ -18,7 +18,7 @@ from drivers.bacnet.address import (
     default_type,
     parse_address,
 )
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import DATA_FORMAT, NETWORK, FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.models import Device, Link
 from gateway.config.scalars import format_value
@@ -93,6 +93,8 @@ class BacnetLink(Link):
         common=("listen", "bbmd"),
         labels={"listen": "Local address", "bbmd": "BBMD", "bbmd_ttl": "BBMD registration time"},
         examples={"bbmd": "10.0.1.2", "broadcast": "10.0.0.255"},
+        groups={NETWORK: ("broadcast", "bbmd_ttl")},
+        shown_if={"bbmd_ttl": ("bbmd",)},
     )
 
     driver: Literal["bacnet"] = Field(description="The protocol of the link.")
@@ -141,10 +143,12 @@ class BacnetLink(Link):
 class BacnetDevice(Device):
     """A BACnet device, identified by the instance number of its Device object."""
 
+    address_keys: ClassVar[tuple[str, ...]] = ("instance", "address", "mac")
     form_hints: ClassVar[FormHints] = FormHints(
         common=("instance", "address"),
         labels={"mac": "MAC address", "cov_lifetime": "COV lifetime"},
         examples={"instance": "1001", "address": "10.0.0.21"},
+        groups={"Behind a router": ("network", "mac"), "Reading": ("max_objects", "cov_lifetime")},
     )
 
     instance: int = Field(ge=0, le=INSTANCE_MAX, description="The device instance, also called device ID.")
@@ -169,6 +173,10 @@ class BacnetDevice(Device):
         alias="cov_lifetime",
         description="Lifetime of COV subscriptions. They are renewed after half of it.",
     )
+
+    @property
+    def station_term(self) -> str:
+        return "device instance"
 
     def station(self) -> str:
         return str(self.instance)
@@ -208,7 +216,10 @@ class BacnetTag(Tag):
     """A property of a BACnet object."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        common=("at", "cov"), labels={"cov": "Subscribe (COV)"}, examples={"at": "analog-input:1"}
+        common=("at", "cov"),
+        labels={"cov": "Subscribe (COV)"},
+        examples={"at": "analog-input:1"},
+        groups={DATA_FORMAT: ("type", "override")},
     )
 
     at: Annotated[Reference, PlainValidator(_reference), WithJsonSchema({"type": "string"})] = Field(

@@ -10,7 +10,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 from drivers.dnp3.link import EventClass, Poll
 from drivers.dnp3.point_address import INDEX_MAX, Family, parse_point_address
 from drivers.dnp3.wiring import StationAddress
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import LINK_OVERRIDES, MONITORING, FormHints
 from gateway.config.model import Model
 from gateway.config.models import Device
 from gateway.config.scalars import format_value
@@ -69,7 +69,15 @@ class Freeze(Model):
 class Dnp3Device(Device):
     """An outstation on a link."""
 
-    form_hints: ClassVar[FormHints] = FormHints(labels={"remote": "Outstation address"})
+    address_keys: ClassVar[tuple[str, ...]] = ("remote",)
+    form_hints: ClassVar[FormHints] = FormHints(
+        labels={"remote": "Outstation address"},
+        groups={
+            "Polling and commands": ("command_timeout", "read", "freeze"),
+            MONITORING: ("identify",),
+            LINK_OVERRIDES: ("integrity", "unsolicited", "time_sync", "poll"),
+        },
+    )
 
     remote: StationAddress = Field(description="Address of the outstation on the link, 0 to 65519.")
     integrity_ns: Annotated[int, Duration("0s", "30d")] | None = Field(
@@ -102,6 +110,10 @@ class Dnp3Device(Device):
         alias="command_timeout",
         description="Timeout for a command's response, including the time spent in the queue.",
     )
+
+    @property
+    def station_term(self) -> str:
+        return "outstation address"
 
     def station(self) -> str:
         return str(self.remote)

@@ -23,6 +23,10 @@ COUNTER_GROUPS: Final = 4
 class Interrogation(Model):
     """Schedule of the station's general interrogation."""
 
+    form_hints: ClassVar[FormHints] = FormHints(
+        help={"groups": "Groups (1 to 16) to interrogate in sequence. Default: the whole station."}
+    )
+
     at_start: bool = Field(
         True, description="Interrogate after each connect and after the station has initialised."
     )
@@ -46,6 +50,10 @@ class Interrogation(Model):
 
 class Counters(Model):
     """Schedule of the station's counter interrogation."""
+
+    form_hints: ClassVar[FormHints] = FormHints(
+        help={"groups": "Counter groups (1 to 4) to interrogate. Default: all counters."}
+    )
 
     every_ns: Annotated[int, Duration("1s", "30d")] = Field(
         alias="every", description="Interval between counter interrogations, aligned to the wall clock."
@@ -74,7 +82,14 @@ class ClockSync(Model):
 class Iec104Device(Device):
     """A station, identified by its common address on a link."""
 
-    form_hints: ClassVar[FormHints] = FormHints(initial={"common_address": 1})
+    address_keys: ClassVar[tuple[str, ...]] = ("common_address",)
+    form_hints: ClassVar[FormHints] = FormHints(
+        initial={"common_address": 1},
+        groups={
+            "Interrogation and clock": ("interrogation", "counters", "clock"),
+            "Commands": ("command_timeout", "commands_at_once"),
+        },
+    )
 
     common_address: int = Field(
         ge=1, le=COMMON_ADDRESS_MAX, description="Common address of ASDUs (CASDU), 1 to 65534."
@@ -99,6 +114,10 @@ class Iec104Device(Device):
         description="Maximum number of commands in progress at the station. Further ones wait, except "
         "double commands, steps, pulses and selections, which are rejected as busy.",
     )
+
+    @property
+    def station_term(self) -> str:
+        return "common address"
 
     def station(self) -> str:
         return str(self.common_address)

@@ -8,6 +8,7 @@ from typing import Annotated, ClassVar, Literal, NamedTuple
 
 from pydantic import Field, PlainValidator, WithJsonSchema
 
+from drivers.modbus import forms
 from drivers.modbus.address import Address, parse
 from drivers.modbus.coding import TEXT_OR_INT, At
 from drivers.modbus.tag import ModbusTag
@@ -87,13 +88,46 @@ class Beat(Model):
             yield Problem(("first",), f"first {self.first} and last {self.last}", "first less than last")
 
 
+Word = Annotated[int, Field(ge=0, le=0xFFFF)]
+
+
+class Expect(Model):
+    """Registers with fixed contents, which show that a map fits the device."""
+
+    at: At = Field(description="The first register.")
+    values: list[Word | Annotated[list[Word], Field(min_length=1)]] = Field(
+        min_length=1,
+        max_length=32,
+        description="The content of each register: a number, or a list of the allowed numbers.",
+    )
+    covers: SpanField | None = Field(
+        None, description="Addresses of the tags that depend on it, such as hr:100-150. Default: all tags."
+    )
+
+    @property
+    def allowed(self) -> tuple[tuple[int, ...], ...]:
+        """The allowed contents of each register."""
+        return tuple((value,) if isinstance(value, int) else tuple(value) for value in self.values)
+
+    def applies_to(self, tag: ModbusTag) -> bool:
+        """Return whether the tag is read or written at a covered address."""
+        span, addresses = self.covers, (tag.at, *(tag.write.addresses.values() if tag.write else ()))
+        return span is None or any(
+            at.table is span.table and span.first - tag.count < at.offset <= span.last for at in addresses
+        )
+
+
 class ModbusDevice(Device):
     """A Modbus device: one unit on a link."""
 
-    form_hints: ClassVar[FormHints] = FormHints(labels={"unit": "Unit ID"}, initial={"unit": 1})
+    address_keys: ClassVar[tuple[str, ...]] = ("unit",)
+    form_hints: ClassVar[FormHints] = forms.DEVICE
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
+        for name, entry in self.expect.items():
+            if entry is not None and entry.at.table.has_bits:
+                yield Problem(("expect", name, "at"), str(entry.at), "a holding or input register")
         if self.heartbeat is not None:
             for problem in self.heartbeat.problems():
                 yield Problem(("heartbeat", *problem.path), problem.found, problem.expected)
@@ -125,6 +159,11 @@ class ModbusDevice(Device):
         default_factory=list,
         description='Addresses that are never read, not even as part of a larger request: `["hr:100-110"]`.',
     )
+    expect: dict[Name, Expect | None] = Field(
+        default_factory=dict,
+        description="Named checks of registers with fixed contents. While one fails, the tags that it covers "
+        "are bad and reject commands.",
+    )
     identify: bool = Field(
         False,
         description="Read the device identification (FC 43/14, or 17) after each connect and show it in "
@@ -149,6 +188,13 @@ class ModbusDevice(Device):
         description="How a bit of a register is written: refuse (not allowed), mask (FC 22), or rmw "
         "(read-modify-write; concurrent changes by other clients are lost).",
     )
+
+    def heartbeat_output(self) -> str:
+        return "" if self.heartbeat is None else str(self.heartbeat.at)
+
+    @property
+    def station_term(self) -> str:
+        return "unit ID"
 
     def station(self) -> str:
         return str(self.unit)

@@ -8,6 +8,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 import msgspec
 from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
+from drivers.modbus import forms
 from drivers.modbus.address import Address
 from drivers.modbus.coding import At, Coding
 from drivers.modbus.encode import encode
@@ -50,18 +51,7 @@ _KEYS: Final = {
 class ModbusServerLink(ServerLink):
     """A Modbus server. Clients read gateway points as registers and can write those marked as writable."""
 
-    form_hints: ClassVar[FormHints] = FormHints(
-        title="Modbus",
-        common=("transport", "listen", "allow", "port", "serial"),
-        labels={"port": "Serial port", "rs485": "RS-485"},
-        examples={"listen": "0.0.0.0:502"},
-        shown_if={
-            **dict.fromkeys(
-                ("listen", "allow"), ("transport", "tcp", "tls", "udp", "rtu_over_tcp", "ascii_over_tcp")
-            ),
-            **dict.fromkeys(("port", "serial", "rs485"), ("transport", "rtu", "ascii")),
-        },
-    )
+    form_hints: ClassVar[FormHints] = forms.server_hints(_KEYS)
 
     driver: Literal["modbus"] = Field(description="The protocol of the link.")
     transport: TransportName = Field(
@@ -179,7 +169,8 @@ class ModbusExposure(Exposure):
         assert isinstance(exposed, ModbusExposed)
         address = str(exposed.at) if exposed.bit is None else f"{exposed.at} bit {exposed.bit}"
         order = "" if exposed.order == "ABCD" else f" {exposed.order}"
-        return {"unit": str(self.unit), "address": address, "type": f"{exposed.type_name}{order}"}
+        factor = {"scale factor": str(exposed.scale)} if isinstance(exposed.scale, Address) else {}
+        return {"unit": str(self.unit), "address": address, "type": f"{exposed.type_name}{order}", **factor}
 
     def problems(self) -> Iterable[Problem]:
         yield from ()
@@ -221,7 +212,7 @@ def _register(address: Address) -> Address:
 class ModbusExposed(Coding, Exposed):
     """One point exposed as registers or coils of a server."""
 
-    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"))
+    form_hints: ClassVar[FormHints] = forms.EXPOSED
     supports_command_only: ClassVar[bool] = True
 
     bad: Bad = Field(

@@ -10,12 +10,16 @@ from gateway.core.explain_steps import Explainer
 from gateway.core.plugin import CaseCodec, DriverPlugin, ImportFormat
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     import click
 
     from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
+    from gateway.config.site import LinkSpec
     from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
+    from gateway.core.trust import TrustStore
 
 
 class OpcUaPlugin(DriverPlugin):
@@ -44,6 +48,11 @@ class OpcUaPlugin(DriverPlugin):
         from drivers.opcua.client.browse import OpcUaBrowser
 
         return OpcUaBrowser
+
+    def trust_store(self, link: LinkSpec, config_dir: Path, state: Path) -> TrustStore:
+        from drivers.opcua.trust_store import FolderTrustStore
+
+        return FolderTrustStore(link, config_dir, state)
 
     def probe(self) -> click.Command:
         from drivers.opcua.tools.commands import probe

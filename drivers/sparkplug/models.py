@@ -9,7 +9,7 @@ from pydantic import AfterValidator, Field
 
 from gateway.client.mqtt.link import BrokerLink
 from gateway.client.sparkplug.wire.topics import NAMESPACE, Address, name_error
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import MONITORING, TIMING, FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.models import Device
 from gateway.config.publish import Patterns
@@ -34,7 +34,10 @@ class SparkplugLink(BrokerLink):
     """A connection to a broker, on which the gateway is a Sparkplug B host application."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="Sparkplug host", common=("host_id",), labels={"host_id": "Host ID"}
+        title="Sparkplug host",
+        common=("host_id",),
+        labels={"host_id": "Host ID"},
+        groups={"Broker and session": ("host_version",), TIMING: ("rebirth_interval", "response_timeout")},
     )
 
     driver: Literal["sparkplug"] = Field(description="The protocol of the link.")
@@ -71,8 +74,11 @@ class SparkplugLink(BrokerLink):
 class SparkplugDevice(Device):
     """A device of an edge node, or the edge node itself."""
 
+    address_keys: ClassVar[tuple[str, ...]] = ("device", "node")
     form_hints: ClassVar[FormHints] = FormHints(
-        common=("group", "node", "device"), labels={"node": "Edge node", "match": "Discover metrics"}
+        common=("group", "node", "device"),
+        labels={"node": "Edge node", "match": "Discover metrics"},
+        groups={"Discovery": ("match",), MONITORING: ("stale_after",)},
     )
 
     group: SparkplugId = Field(description="Sparkplug group ID.")
@@ -97,6 +103,10 @@ class SparkplugDevice(Device):
         """The group and edge node."""
         return Address(self.group, self.node)
 
+    @property
+    def station_term(self) -> str:
+        return "ID"
+
     def station(self) -> str:
         return self.device or self.node
 
@@ -112,7 +122,9 @@ def node_filter(address: Address) -> str:
 class SparkplugTag(Tag):
     """A metric."""
 
-    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"), labels={"at": "Metric"})
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type"), labels={"at": "Metric"}, hidden=("scan",)
+    )
 
     at: Text = Field(
         min_length=1,

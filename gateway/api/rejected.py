@@ -1,13 +1,15 @@
 """`/v1/uplinks/refused`: lists, resends or discards the messages that receivers reject.
 
-`GET` lists their topics. `PUT …?do=resend|discard&uplink=NAME&topic=…` is served only on the control socket.
+`GET` lists their topics. `PUT …?do=resend|discard&uplink=NAME&topic=…` needs the control socket or a login.
 """
 
 from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, Literal, Protocol
+
+import msgspec
 
 from gateway.api.handlers import (
     bad_request,
@@ -29,6 +31,17 @@ PATH: Final = "/v1/uplinks/refused"
 _KEYS: Final = ("do", "uplink", "topic", "to", "via", "why", "by")
 
 
+class RejectedAction(msgspec.Struct, frozen=True, kw_only=True):
+    """A request to resend or discard the rejected messages of an uplink."""
+
+    do: Literal["resend", "discard"]
+    uplink: str
+    topic: str | tuple[str, ...] = ()  # default: all topics
+    to: str = ""  # another topic to resend to
+    via: str = ""  # another uplink to resend through
+    why: str = ""
+
+
 class RejectedMessageSource(Protocol):
     """The uplink service, as the source of rejected messages."""
 
@@ -47,10 +60,12 @@ def rejected_message_routes(ports: Ports) -> tuple[Route, ...]:
         return uplinks.rejected_message_handler()
 
     def change(request: Request) -> asyncio.Future[Response]:
+        if request.body:
+            request.json(RejectedAction)  # a topic of the wrong type, such as null, must not select all
         execute = requests(request).execute
         with bad_request():
             return future_from_callbacks(
-                partial(execute, parse_request(request.query, who=request.caller.name))
+                partial(execute, parse_request(request.form(), who=request.caller.name))
             )
 
     return (
@@ -60,7 +75,7 @@ def rejected_message_routes(ports: Ports) -> tuple[Route, ...]:
             role=Role.VIEWER,
             handle=lambda request: json_response(requests(request).topics()),
             summary="List the topics of the messages that receivers have rejected.",
-            served=Listener.V1,
+            served=Listener.API | Listener.V1,
             gives=RejectedList,
         ),
         Route(
@@ -69,7 +84,8 @@ def rejected_message_routes(ports: Ports) -> tuple[Route, ...]:
             role=Role.ENGINEER,
             handle=change,
             summary="Resend or discard rejected messages.",
-            served=Listener.SOCKET,
+            served=Listener.API | Listener.SOCKET,
+            body=RejectedAction,
             gives=RejectedActionResult,
             is_slow=True,
         ),

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Annotated, Any, ClassVar, Literal, Self
+from typing import Annotated, Any, ClassVar, Final, Literal, Self
 from zoneinfo import ZoneInfo
 
 from pydantic import BeforeValidator, Field
 
+from gateway.config import form_layouts
 from gateway.config.alarms import DeviceAlarm
 from gateway.config.form_hints import FormHints
 from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, TopicText, defaults
@@ -42,6 +43,8 @@ TimeZone = Annotated[str, BeforeValidator(_zone_name)]
 
 class GatewaySection(Model):
     """Name and site of this gateway."""
+
+    form_hints: ClassVar[FormHints] = form_layouts.GATEWAY
 
     name: Name = Field(
         description="Name of this gateway: `{gateway}` in topics, and part of the identity of every message."
@@ -103,6 +106,10 @@ class ScanSection(Model):
 class Demote(Model):
     """When a device is considered offline, and how often it is retried."""
 
+    form_hints: ClassVar[FormHints] = FormHints(
+        labels={"after": "Failures in a row", "retry": "Retry interval"}
+    )
+
     after: int = Field(
         3,
         ge=1,
@@ -120,6 +127,8 @@ class Demote(Model):
 
 class Link(Model):
     """The keys that links of all drivers share. A driver's model adds its own."""
+
+    form_hints: ClassVar[FormHints] = form_layouts.LINK
 
     driver: str = Field(description="The protocol of the link.")
     attributes: Attributes = Field(
@@ -202,6 +211,12 @@ class Link(Model):
 class ServerLink(Link):
     """Settings common to all links on which the gateway is the server."""
 
+    form_hints: ClassVar[FormHints] = FormHints(
+        groups={"Address changes": ("accept_moves",)},
+        labels={"accept_moves": "Accepted moves"},
+        help={"attributes": "Your own names and values, such as area → hall1."},
+    )
+
     role: Literal["server"] = Field(description="server: clients connect to the gateway and read its points.")
     uid: Name | None = Field(None, description=UID_DESCRIPTION)
 
@@ -276,7 +291,12 @@ class EventServerLink(ServerLink):
 class Exposed(Model):
     """The keys that points of all servers share. A driver's model adds its own."""
 
-    form_hints: ClassVar[FormHints] = FormHints(common=("stride", "write"), labels={"write": "Writable"})
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("stride", "write"),
+        labels={"write": "Writable", "stride": "Address step"},
+        groups={"Calculation": ("expr", "result"), "Commands": ("command_only",)},
+        shown_if={"result": ("expr",), "command_only": ("write", "true")},
+    )
     supports_command_only: ClassVar[bool] = False
     supports_native: ClassVar[bool] = False  # the server uses `Point.native_type`, and so can serve arrays
 
@@ -367,15 +387,22 @@ class Exposure(Model):
         return {}
 
 
+_ENABLED_DESCRIPTION: Final = (
+    "Whether the gateway communicates with the device. A disabled device keeps its tags, served addresses "
+    "and state. Its tags are bad, and commands are rejected."
+)
+
+
 class Device(Model):
     """The keys that devices of all drivers share.
 
     `tags`, `defaults` and `use` are merged before validation.
     """
 
-    form_hints: ClassVar[FormHints] = FormHints(
-        common=("link",), refers={"link": ("link",)}, labels={"demote": "Offline detection"}
-    )
+    form_hints: ClassVar[FormHints] = form_layouts.DEVICE
+
+    address_keys: ClassVar[tuple[str, ...]] = ()
+    """The keys that tell devices on one link apart. Copies count them up, and templates omit them."""
 
     link: Name | None = Field(None, description="Name of the link through which the device is reached.")
     host: Text | None = Field(
@@ -394,6 +421,7 @@ class Device(Model):
     alarm: DeviceAlarm | None = Field(
         None, description="Raises an alarm if the device sends no data: `{silent: 1m}`. See alarms.md."
     )
+    enabled: bool = Field(True, description=_ENABLED_DESCRIPTION)
     uid: Name | None = Field(None, description=UID_DESCRIPTION)
 
     def problems(self) -> Iterable[Problem]:
@@ -402,6 +430,14 @@ class Device(Model):
                 Problem(("alarm", *problem.path), problem.found, problem.expected)
                 for problem in self.alarm.problems()
             )
+
+    def is_disabled(self) -> bool:
+        """Return whether the device has `enabled: false`. A plug-in may use that key otherwise."""
+        return not self.enabled and type(self).model_fields["enabled"].description == _ENABLED_DESCRIPTION
+
+    def heartbeat_output(self) -> str:
+        """Return the address to which the driver writes a heartbeat, or an empty string."""
+        return ""
 
     def field_address(self) -> str:
         """Return what tells this device from others on its link, whatever its name. The text is stored."""
@@ -427,6 +463,11 @@ class Device(Model):
         `settings`, which includes the template and the tags, and `link` are as written, and not validated.
         """
         return {}
+
+    @property
+    def station_term(self) -> str:
+        """The protocol's name for `station()`, for messages."""
+        return "address"
 
     def station(self) -> str:
         """Return the device's number on its link (`{unit}` in topics) as text, or an empty string if it has
@@ -597,6 +638,12 @@ class Commands(Model):
         common=("uplink", "match", "topic", "reply"),
         refers={"uplink": ("uplink",)},
         examples={"topic": "{gateway}/{device}/{tag}/set", "reply": "{gateway}/{device}/{tag}/ack"},
+        groups={
+            "Filter and names": ("where", "rename"),
+            "Message content": ("format", "binary", "method"),
+            "Acceptance": ("qos", "when", "rule"),
+        },
+        shown_if={"binary": ("format", "raw")},
     )
 
     match: Patterns = Field(

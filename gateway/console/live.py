@@ -51,6 +51,12 @@ class TabUpdate(msgspec.Struct, frozen=True, omit_defaults=True):
     s: Annotated[
         list[int], about("Pairs of tag number and age in ms, for values that have their own timestamp.")
     ] = []
+    e: Annotated[
+        list[int],
+        about(
+            "Pairs of tag number and ms since an unsolicited value arrived, unless `s` has about that age."
+        ),
+    ] = []
     r: Annotated[
         list[int],
         about(
@@ -178,6 +184,7 @@ class LiveTabs:
             v=values,
             q=qualities,
             s=ages,
+            e=image.arrivals(seen, numbers),
             r=image.stale_groups(seen, numbers),
         )
         return msgspec.json.encode(update).decode()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hmac
 from typing import Any, Final, Literal
-from urllib.parse import parse_qs, quote
+from urllib.parse import parse_qs, quote, unquote
 
 import msgspec
 from starlette.requests import Request
@@ -21,6 +21,8 @@ from gateway.console.visitors import Visitors, client_address, is_same_origin
 
 OPENID_RETURN_PATH: Final = "openid-return"  # must match `gateway.api.management.openid`
 _STATE_COOKIE: Final = "gateway-openid"  # cookie that proves that the returning browser started the login
+_TARGET_COOKIE: Final = "gateway-openid-to"  # cookie with the page to open after that login
+_TARGET_BYTES_MAX: Final = 2000  # proxies limit the size of headers; a longer target leads to the overview
 _STATE_S: Final = 600
 FORM_BYTES_MAX: Final = 20_000
 DEVICE_COOKIE: Final = "gateway-device"  # cookie that identifies a browser from which the user has logged in
@@ -150,26 +152,30 @@ class LoginPages:
         This is reached by a link, because the content policy forbids cross-site forms.
         """
         reply = await self._gateway.request("POST", "/openid/begin", peer=client_address(request))
+        to = request.query_params.get("to", "")
         if reply.code != 200:
-            return await self._render_form(request, {}, _error_from_reply(reply))
+            return await self._render_form(request, {"to": to}, _error_from_reply(reply))
         login = msgspec.json.decode(reply.body, type=dict[str, str])
         response = RedirectResponse(login["address"], 303)
         # SameSite=Lax, because the cookie must be sent when the provider redirects the browser back.
         self._set_cookie(request, response, _STATE_COOKIE, login["state"], max_age=_STATE_S, samesite="lax")
+        target = quoted if len(quoted := quote(to, safe="")) <= _TARGET_BYTES_MAX else ""
+        self._set_cookie(request, response, _TARGET_COOKIE, target, max_age=_STATE_S, samesite="lax")
         return response
 
     async def _from_provider(self, request: Request) -> Response:
         params = request.query_params
+        fields = {"to": _local_target(unquote(request.cookies.get(_TARGET_COOKIE, "")))}
         if error := params.get("error_description") or params.get("error"):
             return await self._render_form(
-                request, {}, ApiError(403, f"the identity provider reported an error: {error}")
+                request, fields, ApiError(403, f"the identity provider reported an error: {error}")
             )
         state = params.get("state", "")
         if not state or not hmac.compare_digest(
             state.encode(), request.cookies.get(_STATE_COOKIE, "").encode()
         ):
             reason = "this login has expired or was started in another browser: try again"
-            return await self._render_form(request, {}, ApiError(403, reason))
+            return await self._render_form(request, fields, ApiError(403, reason))
         payload = {
             "code": params.get("code", ""),
             "state": state,
@@ -179,10 +185,10 @@ class LoginPages:
             "POST", "/openid/finish", peer=client_address(request), body=msgspec.json.encode(payload)
         )
         if reply.code != 200:
-            return await self._render_form(request, {}, _error_from_reply(reply))
+            return await self._render_form(request, fields, _error_from_reply(reply))
         session = msgspec.json.decode(reply.body, type=dict[str, Any])
         # A redirect would still count as a cross-site request, so the browser would not send the new cookie.
-        response = self._frame.render(request, "entered.html", {"name": session["name"]})
+        response = self._frame.render(request, "entered.html", {"name": session["name"], **fields})
         self._set_cookie(request, response, self._visitors.cookie, session["secret"])
         return response
 

@@ -16,10 +16,12 @@ from gateway.console.pages.connections import show_connections
 from gateway.console.pages.devices import show_device, show_devices
 from gateway.console.pages.link import show_link
 from gateway.console.pages.overview import show_overview
+from gateway.console.pages.receivers import show_server, show_uplink
 from gateway.console.pages.system import (
     show_about,
     show_audit,
     show_certificate,
+    show_certificates,
     show_jobs,
     show_logs,
     show_system,
@@ -52,6 +54,8 @@ _PAGES: Final = (
         scripts=("overview.js",),
     ),
     Page(path="/links/{link}", template="link.html", show=show_link, scripts=("link.js",)),
+    Page(path="/uplinks/{uplink}", template="uplink.html", show=show_uplink, scripts=("receivers.js",)),
+    Page(path="/servers/{server}", template="server.html", show=show_server, scripts=("receivers.js",)),
     Page(
         path="/devices", template="devices.html", show=show_devices, menu="Devices", icon="device", order=15
     ),
@@ -107,9 +111,8 @@ _PAGES: Final = (
         template="translation.html",
         show=show_translation,
         role="engineer",
-        menu="Translation",
-        icon="exchange",
-        order=55,
+        system=SystemEntry("Translation", "preview registers, commands and documents, and test maps"),
+        order=75,
         scripts=("translation.js",),
     ),
     Page(
@@ -147,11 +150,20 @@ _PAGES: Final = (
         scripts=("system.js",),
     ),
     Page(
+        path="/system/certificates",
+        template="certificates.html",
+        show=show_certificates,
+        role="engineer",
+        system=SystemEntry("Certificates", "which peers are trusted, and when certificates expire"),
+        order=79,
+        scripts=("forms.js",),
+    ),
+    Page(
         path="/system/certificate",
         template="certificate.html",
         show=show_certificate,
         role="administrator",
-        system=SystemEntry("Certificate", "view or replace the console's TLS certificate"),
+        system=SystemEntry("Console certificate", "view or replace the console's TLS certificate"),
         order=80,
         scripts=("certificate.js",),
     ),

@@ -50,8 +50,11 @@ if TYPE_CHECKING:  # needed only for annotations
     from gateway.config.draft import Draft
     from gateway.config.kinds import DocumentModels, DriverModels
     from gateway.config.maps import RawData, Reading
+    from gateway.config.site import LinkSpec
     from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
+    from gateway.core.map_discovery import MapDiscovery
+    from gateway.core.trust import TrustStore
 
 CONTRACT: Final = 1
 """Version of the interfaces in `gateway.core.driver` and in this module."""
@@ -175,8 +178,16 @@ class DriverPlugin:
         """Return the factory of the `Browser` with which the console finds a device's tags."""
         return None
 
+    def map_discoveries(self) -> dict[str, MapDiscovery]:
+        """Return, by name, the ways in which the console can read a map from a device. They need `browse`."""
+        return {}
+
     def connection_tester(self, model: object) -> Tester | None:  # noqa: ARG002 - the default has none
         """Return the console's test for the link, document source or destination with these settings."""
+        return None
+
+    def trust_store(self, link: LinkSpec, config_dir: Path, state: Path) -> TrustStore | None:  # noqa: ARG002
+        """Return the certificates that a link manages itself, for the console's Certificates page."""
         return None
 
     # Commands for commissioning

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
+from itertools import compress
+from operator import ne
 from typing import Any, Final
 
 import msgspec
@@ -60,6 +62,7 @@ class Snapshot:
     """
 
     __slots__ = (
+        "_good",
         "_indexed",
         "_monotonic_ns",
         "_native",
@@ -83,6 +86,8 @@ class Snapshot:
         self._received_ns: int | list[int] = 0
         self._monotonic_ns: int | list[int] = 0
         self._native: int | tuple[int | None, ...] | None = None
+        # the last good values and their receive times (0: none), valid for the columns that are not good
+        self._good: tuple[Sequence[Value], int | list[int]] | None = None
         self._parts: list[Batch] = []  # not merged yet: at most PARTS_MAX, and no more rows than points
         self._rows = 0  # total number of rows in `_parts`
         self.change = 0
@@ -128,11 +133,15 @@ class Snapshot:
         return self._native
 
     def update(self, batch: Batch, change: int) -> None:
-        """Apply a batch. The cost does not depend on the number of points."""
+        """Apply a batch. The cost of a good one does not depend on the number of points."""
         self.change = change
         for watch in self.watchers:
             watch(batch)
         if batch.columns is None or batch.columns is all_columns(len(self.layout)):
+            if not batch.quality:
+                self._good = None
+            elif self._parts or batch.quality != self._quality:
+                self._keep_good_values(batch.quality)
             self._parts.clear()
             self._indexed = None
             self._rows = 0
@@ -147,6 +156,35 @@ class Snapshot:
         self._rows += len(batch.values)
         if len(self._parts) >= PARTS_MAX or self._rows > len(self.layout):
             self._merge()
+
+    def last_good(self, column: int) -> tuple[Value, int] | None:
+        """Return a point's latest good value and its receive time, or None if it has had none."""
+        reading = reading_of(self, column)
+        if q.is_good(reading.quality):
+            return reading.value, reading.received_ns
+        values, times = self._good or ((), 0)
+        received_ns = times if isinstance(times, int) else times[column]
+        return (values[column], received_ns) if received_ns else None
+
+    def _keep_good_values(self, new: Quality | tuple[Quality, ...]) -> None:
+        """Remember the good values that a full scan with the quality `new` is about to replace."""
+        self._merge()
+        old, count = self._quality, len(self.layout)
+        if not isinstance(old, tuple):
+            if q.is_good(old):
+                self._good = self._values, self._received_ns
+            return
+        times = _times(self._received_ns, count)
+        for column in compress(range(count), map(ne, old, _column(new, count))):
+            if q.is_good(old[column]):
+                self._keep_good_value(column, self._values[column], times[column])
+
+    def _keep_good_value(self, column: int, value: Value, received_ns: int) -> None:
+        values, times = self._good or (_empty_values(len(self.layout)), 0)
+        if not isinstance(values, list) or not isinstance(times, list):
+            values, times = list(values), _times(times, len(self.layout))
+            self._good = values, times
+        values[column], times[column] = value, received_ns
 
     def current_at(self, columns: Iterable[int]) -> tuple[Sequence[Value], Quality | tuple[Quality, ...]]:
         """Return `values` and `quality`, which may be outdated except at `columns`.
@@ -218,8 +256,11 @@ class Snapshot:
             has_qualities, has_sources = isinstance(quality, tuple), isinstance(source, tuple)
             has_natives = isinstance(native, tuple)
             for row, column in enumerate(batch.columns):
+                new_quality = quality[row] if has_qualities else quality
+                if new_quality and q.is_good(qualities[column]):
+                    self._keep_good_value(column, values[column], received[column])
                 values[column] = batch.values[row]
-                qualities[column] = quality[row] if has_qualities else quality
+                qualities[column] = new_quality
                 sources[column] = source[row] if has_sources else source
                 natives[column] = native[row] if has_natives else native
                 received[column] = batch.received_ns

@@ -20,7 +20,7 @@ _TEMPERATURE: Final = 110  # register of the temperature tag
 _DOCUMENT: Final = b"MSH|^~\\&|HIS|WARD|LAB|CLINIC|20260101||ADT^A01|C1|P|2.5\rPID|1||4711\r"
 
 
-def start_complete_site(folder: Path, plant: Plant) -> Console:
+def start_complete_site(folder: Path, plant: Plant, *, has_server: bool = False) -> Console:
     """Start the site. The link `plc` works; the link `crane` and the uplink `cloud` cannot connect."""
 
     def change(config: dict[str, Any]) -> None:
@@ -29,6 +29,10 @@ def start_complete_site(folder: Path, plant: Plant) -> Console:
         config["uplinks"] = {"cloud": {"kind": "mqtt", "url": f"mqtt://127.0.0.1:{dead_port()}"}}
         config["publish"] = [{"match": "oven/r*", "uplink": "cloud", "topic": "t/{tag}"}]
         config["links"]["crane"] = {"driver": "modbus", "host": f"127.0.0.1:{dead_port()}"}
+        if has_server:
+            config["links"]["scada"] = {"driver": "modbus", "role": "server", "listen": "127.0.0.1:0"}
+            points = {"oven/odd": {"at": "hr:0", "type": "uint16"}}
+            config["expose"] = [{"link": "scada", "unit": 1, "points": points}]
         config["devices"]["hoist"] = {
             "link": "crane",
             "unit": 1,

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.console.page_list import all_parts
 from tests.console.complete_site import start_complete_site
-from tests.console.form_rig import FORM, fill, run_test
+from tests.console.form_rig import FORM, choose_device, fill, run_test
 from tests.console.page_rig import SCRIPT
 from tests.dead_port import dead_port
 from tests.peers import require
@@ -15,6 +15,7 @@ from tests.system.waiting import until
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 DESKTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
 NAMES = {"link": "plc", "device": "oven", "tag": "sp", "name": "Hall", "id": "mes"}
+NAMES |= {"uplink": "cloud", "server": "scada"}
 WIDGETS = [
     {"kind": "value", "tags": ["hoist/load"]},  # has no good value
     {"kind": "gauge", "tags": ["oven/sp"], "low": 0, "high": 200},
@@ -39,7 +40,7 @@ OPENS_BROWSER_DIALOG = {"New file …", "Restart gateway …"}
 @pytest.fixture(scope="module")
 def console(plant, tmp_path_factory):
     """A site like the shared one, with a dashboard."""
-    site = start_complete_site(tmp_path_factory.mktemp("site"), plant)
+    site = start_complete_site(tmp_path_factory.mktemp("site"), plant, has_server=True)
     try:
         response = site.client("anna")("POST", "dashboards", {"name": "Hall", "widgets": WIDGETS})
         assert response.code < 300, response.json
@@ -121,6 +122,7 @@ def test_dashboard_in_the_editor_and_on_a_wall(audit):
 def test_form_with_errors_and_results_picked_tags_and_the_draft(audit):
     page = audit.page
     audit.open("devices?add=device")
+    choose_device(page)
     fill(page, {"name": "a/b", "link.host": f"127.0.0.1:{dead_port()}"})
     page.click(f"{FORM} button.main")
     page.wait_for_selector(f"{FORM} [aria-invalid]")

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import html
 import http.cookiejar
 import json
+import re
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -100,6 +102,24 @@ def test_group_member_logs_in_with_role_of_group(console: Console, provider: str
     admit(provider, "olga", ["shift"])
     assert "Welcome, olga" in browser.log_in("olga")
     assert json.loads(browser.load(f"{browser.url}/api/v1/session")[1])["role"] == "operator"
+
+
+@pytest.mark.parametrize(
+    ("link", "target"),
+    [
+        ("tags/oven/sp", "tags/oven/sp"),
+        ("trends?tag=oven%2Fsp&tag=oven%2Fr2", "trends?tag=oven%2Fsp&tag=oven%2Fr2"),
+        ("login?to=//other.invalid/", "other.invalid/"),  # stays a path on this console
+        ("", ""),
+    ],
+)
+def test_login_continues_to_the_linked_page(console: Console, provider: str, link: str, target: str) -> None:
+    admit(provider, "lena", ["shift"])
+    browser = Browser(console)
+    browser.load(f"{browser.url}/openid-login?to=abandoned")
+    [button] = re.findall('href="(openid-login.*?)"', browser.load(f"{browser.url}/{link}")[1])
+    _, page = browser.load(browser.load(f"{browser.url}/{button}")[0], {"sub": "lena"})
+    assert f'url=./{html.escape(target)}"' in page
 
 
 def test_other_logins_are_rejected_with_reason(console: Console, provider: str) -> None:

@@ -327,12 +327,14 @@ class ConfigurationResource:
         await self._worker.run(lambda: self._access.check_reading(request.caller, changes))
         dry_run = await self._try_out({**proposed, **typed})
         _raise_if_invalid(dry_run)
+        summary = await self.editor.summarise(proposed)
         await self._authorize(request.caller, "apply-configuration", changes)
         self._changes.require_idle()
         await self._worker.run(lambda: files.record_external_change(files.read(), now_ms))
         reason = body.why[:500] or ("" if body.revision is None else f"restore revision {body.revision}")
         names = ", ".join([*proposed, *[f"secret {Path(path).name}" for path in secrets]])
-        await self._log.change(request.caller, "apply-configuration", f"{names}: {reason}")
+        target = ": ".join(filter(None, (names, reason, summary)))
+        await self._log.change(request.caller, "apply-configuration", target)
         await self._changes.begin(
             proposed,
             by=by,

@@ -19,6 +19,7 @@ from gateway.api.management.configuration_drafts import DraftSecrets
 from gateway.api.management.configuration_faults import blocking_faults, faults_with_paths
 from gateway.api.management.configuration_files import check_changed_size
 from gateway.api.management.configuration_secrets import BYTES_MAX
+from gateway.api.management.configuration_summary import summarise_change
 from gateway.api.request import ApiError, Caller, Fault
 from gateway.change.transaction import Transaction
 from gateway.config.credentials import credential_path, is_credential_name
@@ -182,6 +183,10 @@ class DraftEditor:
                 yield
         finally:
             self._edits -= 1
+
+    async def summarise(self, proposed: dict[str, bytes | None]) -> str:
+        """Return a line for the audit log that names the entries which the proposed files change."""
+        return await self._run(lambda: summarise_change(self.drafts, proposed))
 
     async def _run(self, work: Callable[[], T]) -> T:
         try:

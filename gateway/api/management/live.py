@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Callable, Mapping, Sequence
+from itertools import compress
+from operator import ne
 from typing import Any, Final
 
 import msgspec
@@ -64,14 +66,18 @@ class LiveChanges:
                 continue
             last_sent = self._sent.get(layout)
             view = image.snapshot(layout).view()
-            quality = _quality_now(view, self._every_ns(layout), now_ns)
+            every_ns = self._every_ns(layout)
+            quality = _quality_now(view, every_ns, now_ns)
             if (
                 last_sent is not None
                 and last_sent.view.change == view.change
                 and last_sent.quality == quality
             ):
                 continue
-            changed_groups.append(_collect_changes(number, view, quality, last_sent))
+            group = _collect_changes(number, view, quality, last_sent)
+            if every_ns is None:
+                group = msgspec.structs.replace(group, arrivals_ms=_arrivals(view, last_sent))
+            changed_groups.append(group)
             self._sent[layout] = _SentState(view, quality)
         return Changes(
             catalogue=self.catalogue,
@@ -130,6 +136,14 @@ def _changed_columns(view: View, quality: Quality | tuple[Quality, ...], last_se
         if old != new
     ]
     return sorted({*changed, *others})
+
+
+def _arrivals(view: View, last_sent: _SentState | None) -> list[tuple[int, int]]:
+    """Return each column that has received a value since `last_sent`, with the gateway's time in ms."""
+    count = len(view.layout)
+    now = _as_column(view.received_ns, count)
+    before = _as_column(0 if last_sent is None else last_sent.view.received_ns, count)
+    return [(column, now[column] // _MS) for column in compress(range(count), map(ne, before, now))]
 
 
 def _times(view: View, columns: list[int] | None) -> Column:

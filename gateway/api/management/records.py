@@ -195,6 +195,7 @@ def _entry(series: str, record: dict[str, Any]) -> AuditEntry:
             or record.get("alarm")
             or record.get("whom")
             or documents
+            or " ".join([record.get("uplink", ""), *record.get("topics", ())[:5]])
         ),
         value="" if value is None else str(value),
         why=str(

@@ -13,6 +13,7 @@ from gateway.api.host_routes import host_routes
 from gateway.api.management.access import Access
 from gateway.api.management.catalogue import machine_zone
 from gateway.api.management.certificate import certificate_routes
+from gateway.api.management.certificate_trust import CertificateResource
 from gateway.api.management.commands import ManualCommands
 from gateway.api.management.configuration_files import ConfigurationFiles
 from gateway.api.management.configuration_forms import FormDescriptions
@@ -30,8 +31,10 @@ from gateway.api.management.parts import ManagementParts
 from gateway.api.management.proposals import Proposals
 from gateway.api.management.records import Records
 from gateway.api.management.router import Router
+from gateway.api.management.servers import ServerResource
 from gateway.api.management.system import about_route
 from gateway.api.management.tag_changes import ChangeLog
+from gateway.api.management.tag_diagnosis import TagDiagnoses
 from gateway.api.management.translation import TranslationResource
 from gateway.api.management.undeliverable import discard_route
 from gateway.api.ports import Configuration, Devices, Ports
@@ -114,6 +117,8 @@ class Resources:
         yield from HistoryResource(ports.host(HistoryService)).routes()
         yield recording_route(ports.site, ports.host(Journal))
         yield from LinkResource(status, ports.host(Devices), hub=hub, clock=clock).routes()
+        yield from ServerResource(ports, worker).routes()
+        yield TagDiagnoses(ports).route()
         yield from JournalResource(ports.host(Journal), status, worker=worker).routes()
         yield discard_route(ports.host(Deliveries).stranded, self.access.log)
         yield from MachineResource(ports.state, clock=clock, worker=worker).routes()
@@ -123,6 +128,7 @@ class Resources:
         yield from Records(ports.host(RecentLogs), ports.state, worker, zone=self._time_zone).routes()
         yield from self.parts.jobs.routes()
         yield from certificate_routes(self.access.log)
+        yield from CertificateResource(ports, worker, self.access.log).routes()
         yield about_route(worker)
         yield Route(
             method="GET",

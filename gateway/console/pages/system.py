@@ -50,6 +50,11 @@ async def show_certificate(_request: PageRequest) -> dict[str, Any]:
     return {}
 
 
+async def show_certificates(request: PageRequest) -> dict[str, Any]:
+    """Return the certificates of links, servers and uplinks."""
+    return dict(await request.read("/certificates"))
+
+
 async def show_about(request: PageRequest) -> dict[str, Any]:
     """Return the versions and licences for the About page."""
     return {"about": await request.read("/about")}

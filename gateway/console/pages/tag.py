@@ -36,9 +36,12 @@ async def show_tag(request: PageRequest) -> dict[str, Any]:
         "row": row,
         "tag_path": ["devices", device, "tags", tag],  # of its entry in the configuration
         "recording": {},
+        "diagnosis": None,
         **dict.fromkeys(("actions", "status", "details", "notices", "overrides", "changes"), ()),
     }
-    is_whole = part not in {"status", "people", "way"}
+    is_whole = part not in {"status", "people", "way", "why"}
+    if (is_whole or part == "why") and row.level != "good":
+        context |= await _diagnosis(request, row)
     if is_whole:
         context["actions"] = await request.fill("tag-actions")
         context["recording"] = await read_recording(request, [row.name])
@@ -49,6 +52,19 @@ async def show_tag(request: PageRequest) -> dict[str, Any]:
     if is_whole or part == "people":
         context |= await _manual_changes(request, row)
     return context
+
+
+async def _diagnosis(request: PageRequest, row: Row) -> dict[str, Any]:
+    diagnosis = await request.read(f"/diagnosis/{quote(row.name)}")
+    certificates = []
+    if diagnosis["cause"] == "no_connection" and request.visitor.may("engineer"):
+        certificates = (await request.glance("/certificates"))["certificates"]
+    return {
+        "diagnosis": diagnosis if diagnosis["cause"] else None,
+        "has_rejected_certificate": any(
+            item["link"] == diagnosis["link"] and item["use"] == "rejected" for item in certificates
+        ),
+    }
 
 
 async def _manual_changes(request: PageRequest, row: Row) -> dict[str, Any]:

@@ -14,9 +14,11 @@ async def show_translation(request: PageRequest) -> dict[str, Any]:
     catalogue = request.image.catalogue
     groups = () if catalogue is None else catalogue.groups
     names = [f"{group.device}/{tag.name}" for group in groups if group.link for tag in group.tags]
+    tag = request.request.query_params.get("tag", "")
     return {
         "maps": await request.read("/maps"),
         "devices": list(dict.fromkeys(group.device for group in groups if group.link)),
         "tags": names[:NAMES_MAX],
-        "tag": request.request.query_params.get("tag", ""),
+        "tag": tag,
+        "is_known_tag": request.image.find(tag) is not None,
     }

@@ -1,6 +1,6 @@
 // The tag page: its trend, and dialogs to write, substitute, block or inhibit the tag.
 
-import { api } from "./console.js";
+import { api, onLive, valueAt } from "./console.js";
 import "./history-notice.js";
 import { Trend } from "./trend.js";
 import htmx from "./vendor/htmx.js";
@@ -18,6 +18,14 @@ if (chart) {
   new Trend(chart, { legend: () => [tag], span: 3600000, height, isFixed: true, fitsData: true, limits }).load();
 }
 if (document.querySelector("[data-form]")) import("./entry-form.js");
+
+// "Why is this bad?" follows the live quality, without waiting for the periodic refresh.
+let shownQuality;
+onLive(() => {
+  const quality = valueAt(tag)?.quality;
+  if (shownQuality !== undefined && quality !== shownQuality) htmx.trigger(document.body, "quality-changed");
+  shownQuality = quality;
+});
 
 for (const button of document.querySelectorAll("[data-opens]")) {
   button.addEventListener("click", () => {

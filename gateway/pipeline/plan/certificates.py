@@ -5,13 +5,16 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.links import named_files
 from gateway.config.site import Site
+
+if TYPE_CHECKING:
+    from cryptography.x509 import Certificate
 
 WARN_BEFORE: Final = datetime.timedelta(days=30)
 _PEM: Final = b"-----BEGIN CERTIFICATE-----"
@@ -36,12 +39,17 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
 def expiring_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:
     """Return the site's certificates that expire within `WARN_BEFORE`, earliest first. Reads files."""
     expiring = {
-        CertificateExpiry(owner, path, end)
-        for owner, path in _files(site)
-        for end in _expiry_times(path)
-        if end - now < WARN_BEFORE
+        CertificateExpiry(owner, path, certificate.not_valid_after_utc)
+        for owner, path, certificate in configured_certificates(site)
+        if certificate.not_valid_after_utc - now < WARN_BEFORE
     }
     return sorted(expiring, key=lambda expiry: (expiry.end, expiry.where, expiry.path))
+
+
+def configured_certificates(site: Site) -> Iterator[tuple[str, Path, Certificate]]:
+    """Yield the owner, path and first certificate of each certificate file that the configuration names."""
+    for owner, path in dict.fromkeys(_files(site)):
+        yield from ((owner, path, certificate) for certificate in _first_certificate(path))
 
 
 def _files(site: Site) -> Iterator[tuple[str, Path]]:
@@ -54,8 +62,8 @@ def _files(site: Site) -> Iterator[tuple[str, Path]]:
         yield from ((owner, site.directory / path) for owner, path in section.certificates)
 
 
-def _expiry_times(path: Path) -> Iterator[datetime.datetime]:
-    """Yield the expiry time of the first certificate in a file. Unreadable files are reported elsewhere."""
+def _first_certificate(path: Path) -> Iterator[Certificate]:
+    """Yield the first certificate in a file. Unreadable files are reported elsewhere."""
     try:
         data = read_bounded(path, SECRET_BYTES_MAX)
     except OSError:
@@ -71,4 +79,4 @@ def _expiry_times(path: Path) -> Iterator[datetime.datetime]:
         )
     except ValueError:
         return
-    yield certificate.not_valid_after_utc
+    yield certificate

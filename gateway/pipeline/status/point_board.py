@@ -45,7 +45,7 @@ class PointBoard:
             for view in views:
                 every_ns = _every_ns(view, scans)
                 for reading in view.readings():
-                    quality = _quality(reading, every_ns, now_ns)
+                    quality = current_quality(reading, every_ns, now_ns)
                     changed = self._record_change(seen, reading, quality, counter)
                     if changed > since:
                         changed_points.append(_to_point_view(reading, quality, changed, now_ns))
@@ -65,7 +65,7 @@ class PointBoard:
                     every_ns = _every_ns(view, scans)
                     for reading in view.readings():
                         if reading.point.name in requested:
-                            quality = _quality(reading, every_ns, now_ns)
+                            quality = current_quality(reading, every_ns, now_ns)
                             points[reading.point.name] = _to_point_view(reading, quality, 0, now_ns)
             return [points[name] for name in names]
 
@@ -82,7 +82,7 @@ class PointBoard:
             for view in views:
                 every_ns = _every_ns(view, scans)
                 for reading in view.readings():
-                    is_good[reading.point.name] = not _quality(reading, every_ns, now_ns) & LEVEL_MASK
+                    is_good[reading.point.name] = not current_quality(reading, every_ns, now_ns) & LEVEL_MASK
             return is_good
 
         return make
@@ -100,7 +100,7 @@ class PointBoard:
             is_uniform = not isinstance(view.quality, tuple) and not isinstance(view.monotonic_ns, tuple)
             share = len(view.layout) if is_uniform else 1
             for reading in readings:
-                level = _quality(reading, every_ns, now_ns) & LEVEL_MASK
+                level = current_quality(reading, every_ns, now_ns) & LEVEL_MASK
                 if level & BAD:
                     bad += share
                 elif level == UNCERTAIN:
@@ -126,7 +126,7 @@ def _every_ns(view: View, scans: Mapping[str, ScanClass]) -> int | None:
     return None if scan is None else scan.every_ns
 
 
-def _quality(reading: Reading, every_ns: int | None, now_ns: int) -> Quality:
+def current_quality(reading: Reading, every_ns: int | None, now_ns: int) -> Quality:
     """Return a reading's quality, marked stale if it is too old (storage backpressure
     or an overloaded link).
     """
