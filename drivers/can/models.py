@@ -44,8 +44,12 @@ class CanLink(J1939LinkKeys, Link):
     form_hints: ClassVar[FormHints] = FormHints(
         title="CAN",
         common=("channel", "interface", "bitrate", "database"),
-        labels={"fd": "CAN FD"},
+        labels={"fd": "CAN FD", "name": "Gateway's NAME", "address": "Gateway's address"},
         examples={"channel": "can0"},
+        groups={
+            "Adapter and database": ("listen_only", "fd", "data_bitrate", "database_encoding", "options"),
+            "J1939": ("protocol", "address", "name"),
+        },
     )
 
     driver: Literal["can"] = Field(description="The protocol of the link.")
@@ -144,9 +148,27 @@ def _is_dbc(file: str) -> bool:
 class CanDevice(J1939DeviceKeys, CanopenKeys, SignalKeys, Device):
     """A control unit on the bus."""
 
+    address_keys: ClassVar[tuple[str, ...]] = ("node", "source", "name")
     form_hints: ClassVar[FormHints] = FormHints(
         common=("node", "source"),
-        labels={"node": "CANopen node ID", "source": "J1939 source address", "eds": "EDS file"},
+        labels={
+            "node": "CANopen node ID",
+            "source": "J1939 source address",
+            "eds": "EDS file",
+            "name": "Device's NAME",
+            "sdo_timeout": "SDO timeout",
+            "pdo": "PDO mapping",
+            "spn_version": "SPN version",
+        },
+        groups={
+            "CANopen": ("eds", "heartbeat", "sdo_timeout", "pdo", "write_by", "start_node"),
+            "J1939": ("name", "spn_version"),
+            "Sending": ("commands_at_once", "messages"),
+        },
+        help={
+            "name": "The gateway follows this NAME when the address changes. Enter the function and usual "
+            "address (`engine@0x00`), the whole number, or some fields."
+        },
     )
 
     commands_at_once: int = Field(
@@ -225,7 +247,13 @@ class CanWrite(Write):
 class CanTag(J1939TagKeys, SignalTagKeys, Tag):  # type: ignore[misc]  # `invalid` has only integers
     """A value in the messages of a device."""
 
-    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"))
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type"),
+        groups={
+            "Message": ("cycle", "on_change", "request", "destination", "fast_packet"),
+            "Valid values": ("reserved",),
+        },
+    )
 
     at: AddressField = Field(
         description="The address of the value: a database signal such as `EEC1.EngineSpeed`, or bits such as "

@@ -8,7 +8,7 @@ from typing import Annotated, ClassVar, Final, Literal
 from pydantic import Field
 
 from drivers.dnp3.wiring import StationAddress, Wiring
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import NETWORK, SERIAL_CHOICES, TIMING, FormHints
 from gateway.config.model import Model
 from gateway.config.models import Device, Link
 from gateway.config.values import Duration, FileRef
@@ -45,12 +45,32 @@ class Dnp3Link(Wiring, Link):
     form_hints: ClassVar[FormHints] = FormHints(
         title="DNP3",
         common=("transport", "host", "port", "serial", "local"),
-        labels={"local": "Master address", "port": "Serial port"},
+        labels={
+            "local": "Master address",
+            "port": "Serial port",
+            "integrity": "Integrity poll",
+            "poll": "Event polls",
+            "unsolicited": "Unsolicited classes",
+            "security": "Update keys",
+            "time_every": "Time sync interval",
+            "proven": "Authenticated responses",
+        },
         examples={"host": "10.0.0.5:20000"},
         shown_if={
             "host": ("transport", "tcp", "tls", "udp"),
             **dict.fromkeys(("port", "serial"), ("transport", "serial")),
+            **dict.fromkeys(("ca", "cert", "key_file", "server_name"), ("transport", "tls")),
+            "rs485": ("transport", "serial"),
+            **dict.fromkeys(("authority", "key_age", "aggressive_mode", "proven"), ("security",)),
         },
+        groups={
+            "Polling and events": ("integrity", "unsolicited", "acknowledge", "confirm_within", "poll"),
+            "Clock": ("time_sync", "time_every", "time_procedure"),
+            "Secure Authentication": ("security", "authority", "key_age", "aggressive_mode", "proven"),
+            NETWORK: ("listen", "allow", "shared_line"),
+            TIMING: ("select_timeout", "confirmed_data"),
+        },
+        choices={"serial": SERIAL_CHOICES},
     )
 
     driver: Literal["dnp3"] = Field(description="The protocol of the link.")

@@ -15,7 +15,7 @@ from drivers.dnp3.wire.event_buffer import CLASSES
 from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX
 from drivers.dnp3.wire.terms import ADDRESS_MAX
 from drivers.dnp3.wiring import Networks, StationAddress, Wiring
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import CLIENTS, SERIAL_CHOICES, TIMING, FormHints
 from gateway.config.model import Model, Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
 from gateway.config.values import Duration, FileRef, HostPort
@@ -67,12 +67,29 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
     form_hints: ClassVar[FormHints] = FormHints(
         title="DNP3",
         common=("transport", "listen", "port", "serial", "local", "masters"),
-        labels={"local": "Outstation address", "port": "Serial port"},
+        labels={"local": "Outstation address", "port": "Serial port", "security": "Update keys"},
         examples={"listen": "0.0.0.0:20000"},
         shown_if={
             "listen": ("transport", "tcp", "tls", "udp"),
             **dict.fromkeys(("port", "serial"), ("transport", "serial")),
+            **dict.fromkeys(("ca", "cert", "key_file", "server_name"), ("transport", "tls")),
+            "rs485": ("transport", "serial"),
+            **dict.fromkeys(("authority", "aggressive_mode"), ("security",)),
         },
+        groups={
+            "Addresses": ("self_address", "outstations"),
+            "Unsolicited responses": ("unsolicited", "hold", "hold_count", "retries", "pause"),
+            "Events": ("report", "buffer"),
+            "Rights of masters": ("clock", "restart", "deadbands", "classes"),
+            "Secure Authentication": ("security", "authority", "aggressive_mode"),
+            CLIENTS: ("host", "fragment"),
+            TIMING: ("confirm", "select_timeout", "confirmed_data"),
+        },
+        help={
+            "masters": "The name and address of each master. Each receives every event. Default: one master "
+            "with address 1."
+        },
+        choices={"serial": SERIAL_CHOICES},
     )
 
     driver: Literal["dnp3"] = Field(description="The protocol of the link.")

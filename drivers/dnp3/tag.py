@@ -40,6 +40,15 @@ class Pulse(Model):
 class Dnp3Write(Write):
     """How an output is controlled."""
 
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("mode",),
+        groups={"Output": ("size", "shown_by", "on", "off")},
+        help={
+            "on": "For a binary output: the control that switches on. Default: latch on.",
+            "off": "For a binary output: the control that switches off. Default: latch off.",
+        },
+    )
+
     mode: Literal["direct", "sbo", "direct_no_ack"] = Field(
         "direct",
         description="direct: operate immediately; sbo: select, then operate; direct_no_ack: operate without "
@@ -72,7 +81,12 @@ class Dnp3Tag(Tag):
     """One point of an outstation."""
 
     sends_backlog_first: ClassVar[bool] = True
-    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"), examples={"at": "ai:0"})
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type"),
+        examples={"at": "ai:0"},
+        groups={"Events": ("event_class", "event_deadband")},
+        hidden=("scan",),
+    )
 
     at: PointAddressField = Field(
         description="Point type and 0-based index: `bi:4` binary input, `dbi` double-bit input, `bo` binary "

@@ -15,7 +15,7 @@ from drivers.iec104.timestamps import parse_zone
 from drivers.iec104.wire.asdu import Codec, Sizes
 from drivers.iec104.wire.settings import WINDOW_MAX, Acknowledgement, Settings
 from gateway.config.certificate_keys import certificate_files, pair_problems
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.model import Model, defaults
 from gateway.config.models import Device, Link
 from gateway.config.reconnect import Reconnect
@@ -66,6 +66,23 @@ class AsduSizes(Model):
 
 class ProtocolParameters(Model):
     """Parameters that the controlling and the controlled station must agree on (clause 9 of the standard)."""
+
+    form_hints: ClassVar[FormHints] = FormHints(
+        groups={
+            "Protocol parameters": ("k", "w", "t0", "t1", "t2", "t3", "time_zone", "sizes"),
+            SECURITY: ("transport",),
+        },
+        labels={
+            "k": "Send window (k)",
+            "w": "Receive window (w)",
+            "t0": "Connect timeout (t0)",
+            "t1": "Send timeout (t1)",
+            "t2": "Acknowledge within (t2)",
+            "t3": "Test interval (t3)",
+            "sizes": "Address sizes",
+        },
+        shown_if={**dict.fromkeys(("ca", "cert", "key_file", "server_name"), ("transport", "tls"))},
+    )
 
     k: int = Field(
         12, ge=1, le=WINDOW_MAX, description="Maximum number of I frames sent without acknowledgement."
@@ -137,7 +154,10 @@ class Iec104Link(ProtocolParameters, Link):
     """A connection to one or several stations. The gateway is the controlling station."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="IEC 104", common=("host",), examples={"host": "10.0.0.5:2404"}
+        title="IEC 104",
+        common=("host",),
+        examples={"host": "10.0.0.5:2404"},
+        groups={"Protocol parameters": ("originator", "acknowledge")},
     )
 
     driver: Literal["iec104"] = Field(description="The protocol of the link.")

@@ -15,7 +15,7 @@ from drivers.iec104.information import SWITCHES
 from drivers.iec104.link import PORT, PORT_TLS, ProtocolParameters
 from drivers.iec104.tag import Information, ObjectAddress
 from gateway.config.certificate_keys import CERTIFICATE_KEYS, certificate_files, server_problems
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import CLIENTS, FormHints
 from gateway.config.model import Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
 from gateway.config.networks import Network, NetworkField
@@ -56,7 +56,17 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
     """An IEC 60870-5-104 server (controlled station). Control centres connect and receive every event."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="IEC 104", common=("listen", "clients"), examples={"listen": "0.0.0.0:2404"}
+        title="IEC 104",
+        common=("listen", "clients"),
+        examples={"listen": "0.0.0.0:2404"},
+        groups={
+            "Events": ("cyclic", "background", "report", "buffer"),
+            "Commands": ("select_timeout", "command_age", "clock", "reset"),
+            "File transfer": ("inbox", "inbox_max"),
+            CLIENTS: ("full",),
+        },
+        labels={"full": "At the connection limit"},
+        shown_if={"inbox_max": ("inbox",)},
     )
 
     driver: Literal["iec104"] = Field(description="The protocol of the link.")

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from drivers.iec104.information import COMMAND_OF, FAMILIES, FAMILY_OF, SWITCHES, ObjectType, parse_type
 from drivers.iec104.wire.elements import QL_MASK, QOC_MASK, CounterFlag, Pulse
 from drivers.iec104.wire.terms import TypeId
+from gateway.config.form_hints import FormHints
 from gateway.config.model import Model
 from gateway.config.scalars import did_you_mean, format_choices, format_value
 from gateway.config.tag import Tag, Write
@@ -126,6 +127,8 @@ class Iec104Write(Write):
 
 class Iec104Tag(Information, Tag):
     """One information object of a station."""
+
+    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"), hidden=("scan",))
 
     write: Iec104Write | None = Field(
         None, description="Makes the tag writable; without it the tag is read-only."

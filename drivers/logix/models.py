@@ -11,7 +11,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 from drivers.logix.variable import STRUCTURES, DataType, Variable, parse_type
 from drivers.logix.wire.paths import TagPath, parse_route, parse_tag
 from drivers.logix.wire.types import BY_NAME
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import NETWORK, FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
@@ -53,7 +53,15 @@ class LogixLink(Link):
     """A connection to one controller."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="Allen-Bradley Logix", common=("host", "slot"), examples={"host": "10.0.0.40"}
+        title="Allen-Bradley Logix",
+        common=("host", "slot"),
+        examples={"host": "10.0.0.40"},
+        groups={NETWORK: ("path",)},
+        labels={"path": "Route"},
+        help={
+            "path": "To a controller in another chassis, instead of the slot: pairs of a port and a slot or "
+            "IP address, such as `1,2,2,10.0.1.5,1,0`."
+        },
     )
 
     driver: Literal["logix"] = Field(description="The protocol of the link.")
@@ -106,7 +114,14 @@ class LogixTag(Tag):
 
     decoder_keys: ClassVar[frozenset[str]] = frozenset({"encoding"})
     form_hints: ClassVar[FormHints] = FormHints(
-        common=("at", "type"), examples={"at": "Program:Main.Speed", "type": "REAL"}
+        common=("at", "type"),
+        examples={"at": "Program:Main.Speed", "type": "REAL"},
+        choices={
+            "type": {
+                name: name
+                for name in ("BOOL", "SINT", "INT", "DINT", "LINT", "REAL", "LREAL", "STRING", "STRUCT")
+            }
+        },
     )
 
     at: Annotated[TagPath, _parsed_by(parse_tag), _TEXT] = Field(

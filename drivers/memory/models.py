@@ -7,6 +7,7 @@ from typing import ClassVar, Final, Literal
 
 from pydantic import Field
 
+from gateway.config.form_hints import FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.models import Device, Link
 from gateway.config.tag import Tag
@@ -30,6 +31,8 @@ class MemoryLink(Link):
 
 class MemoryTag(Tag):
     """A value that the gateway stores. It is bad until it is first written."""
+
+    form_hints: ClassVar[FormHints] = FormHints(common=("type",), hidden=("scan",))
 
     is_stored_by_identity: ClassVar[bool] = True
 

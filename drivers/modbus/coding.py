@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 
+from drivers.modbus import forms
 from drivers.modbus.address import Address, leaves_table, parse
 from drivers.modbus.field import (
     BITS_MAX,
@@ -23,7 +24,8 @@ from drivers.modbus.field import (
 )
 from drivers.modbus.field import Field as ValueField
 from drivers.modbus.scale import AnyScale, ScalePower
-from drivers.modbus.wire.pdu import ADDRESS_COUNT, READ_REGISTERS_MAX
+from drivers.modbus.wire.pdu import ADDRESS_COUNT
+from gateway.config.form_hints import FormHints
 from gateway.config.model import Model
 from gateway.config.scalars import format_choices, format_value
 from gateway.config.value_keys import SCALE_FORMS, SCALE_SCHEMAS, EncodingKey, parse_number, parse_scale
@@ -141,6 +143,8 @@ BitsField = Annotated[tuple[int, int], PlainValidator(_bits), WithJsonSchema(_BI
 
 class Coding(Model):
     """The address of a value in a Modbus table, and its encoding."""
+
+    form_hints: ClassVar[FormHints] = forms.CODING
 
     at: At = Field(description="40101 or 400101 (Modicon, one-based), or hr:100, ir:, co:, di: (zero-based).")
     type: TypeName | None = Field(
@@ -314,14 +318,6 @@ class Coding(Model):
         if scale.table is not self.at.table:
             yield Problem(
                 ("scale", "power"), f"{scale} for a value at {self.at}", "a register of the same table"
-            )
-            return
-        distance = abs(scale.offset - self.at.offset) + self.count
-        if distance > READ_REGISTERS_MAX:
-            yield Problem(
-                ("scale", "power"),
-                f"{scale}, which spans {distance} registers together with the value at {self.at}",
-                f"at most {READ_REGISTERS_MAX}, the limit of one read request",
             )
 
     def _type_problems(self) -> Iterable[Problem]:

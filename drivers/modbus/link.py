@@ -7,6 +7,7 @@ from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import AfterValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
 
+from drivers.modbus import forms
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
 from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.form_hints import FormHints
@@ -88,17 +89,7 @@ def _required_for_serial(value: object, info: ValidationInfo) -> object:
 class ModbusLink(Link):
     """A connection to a server, to a gateway with several units behind it, or to a serial line."""
 
-    form_hints: ClassVar[FormHints] = FormHints(
-        title="Modbus",
-        common=("transport", "host", "port", "serial"),
-        labels={"port": "Serial port", "rs485": "RS-485"},
-        examples={"host": "10.0.0.5:502", "port": "/dev/ttyUSB0", "serial": "19200-8E1"},
-        shown_if={
-            "host": ("transport", "tcp", "tls", "udp", "rtu_over_tcp", "ascii_over_tcp"),
-            **dict.fromkeys(("port", "serial", "rs485"), ("transport", "rtu", "ascii")),
-            **dict.fromkeys(("ca", "cert", "key_file", "server_name"), ("transport", "tls")),
-        },
-    )
+    form_hints: ClassVar[FormHints] = forms.link_hints(KEYS)
 
     driver: Literal["modbus"] = Field(description="The protocol of the link.")
     role: Literal["client"] = Field(

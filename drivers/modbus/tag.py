@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 import msgspec
 from pydantic import Field
 
+from drivers.modbus import forms
 from drivers.modbus.address import Address
 from drivers.modbus.coding import STRING_LENGTH_MAX, At, Coding
 from drivers.modbus.encode import raw_span
@@ -30,6 +31,8 @@ _OUT_OF_RANGE_RULES: Final = {rule.value: rule for rule in OutOfRangeRule}
 
 class ModbusWrite(Write):
     """The write settings of a tag."""
+
+    form_hints: ClassVar[FormHints] = forms.WRITE
 
     function: Literal["auto", "single", "multiple"] | None = Field(
         None, description="Function codes for this tag. Default: the device's write_function."
@@ -105,11 +108,7 @@ class ModbusWrite(Write):
 class ModbusTag(Coding, Tag):  # type: ignore[misc]  # `scale` can also be an address
     """One value in a Modbus device."""
 
-    form_hints: ClassVar[FormHints] = FormHints(
-        common=("at", "type", "order", "scale"),
-        labels={"order": "Byte order"},
-        examples={"at": "40001 or hr:0"},
-    )
+    form_hints: ClassVar[FormHints] = forms.TAG
 
     atomic: str | None = Field(
         None,

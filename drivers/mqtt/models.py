@@ -25,7 +25,7 @@ from gateway.client.messages.templates import render_command
 from gateway.client.mqtt.link import BrokerLink
 from gateway.client.mqtt.wire.topics import covers, has_wildcard, is_shared, topic_filter_error
 from gateway.config.device_patterns import DiscoveringDevice, default_prefix
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import DATA_FORMAT, MONITORING, FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.model import Model
 from gateway.config.scalars import format_value
@@ -121,8 +121,14 @@ def _availability(value: object) -> Availability | list[Availability] | None:
 class MqttDevice(MessageKeys, DiscoveringDevice):
     """A device that publishes its values on one or more topics."""
 
+    address_keys: ClassVar[tuple[str, ...]] = ("topic",)
     form_hints: ClassVar[FormHints] = FormHints(
-        common=("topic", "stale_after"), examples={"topic": "zigbee2mqtt/cold-room"}
+        common=("topic", "stale_after"),
+        examples={"topic": "zigbee2mqtt/cold-room"},
+        groups={
+            "Discovery with wildcards": ("max_devices", "prefix", "exclude"),
+            MONITORING: ("availability",),
+        },
     )
 
     topic: Annotated[Text, Field(min_length=1, max_length=1024), AfterValidator(_device_topic)] = Field(
@@ -263,6 +269,10 @@ class MqttWrite(Write):
 
 class MqttTag(MessageTag):
     """A field of a device's messages."""
+
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type", "topic"), hidden=("scan",), groups={DATA_FORMAT: ("format",)}
+    )
 
     topic: Topics = Field(
         (DEVICE_TOPIC,),

@@ -8,7 +8,7 @@ from typing import Annotated, ClassVar, Final, Literal
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
 from drivers.opcua.methods.method_model import MethodModel
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.networks import NetworkField
 from gateway.config.values import Host, HostPort, Text
@@ -33,7 +33,23 @@ class OpcUaServerLink(ServerLink):
     """
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="OPC UA", common=("listen", "anonymous", "allow"), examples={"listen": "0.0.0.0:4840"}
+        title="OPC UA",
+        common=("listen", "anonymous", "allow"),
+        examples={"listen": "0.0.0.0:4840"},
+        groups={"Address space": ("uri", "folders"), SECURITY: ("security", "policies", "certificates")},
+        labels={
+            "security": "Security modes",
+            "anonymous": "Anonymous clients",
+            "certificates": "Certificate folder",
+        },
+        help={"anonymous": ""},
+        choices={
+            "anonymous": {
+                "refuse": "no access",
+                "viewer": "may read",
+                "operator": "may read, and write writable tags",
+            }
+        },
     )
 
     driver: Literal["opcua"] = Field(description="The protocol of the link.")

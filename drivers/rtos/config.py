@@ -11,7 +11,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 from drivers.rtos.address import AddressField
 from drivers.rtos.condition import ConditionField
 from firmware_bridge.agent_client import GROUP
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import MONITORING, SERIAL_CHOICES, FormHints
 from gateway.config.lines import Line, Port, canonical_port
 from gateway.config.model import Model, defaults
 from gateway.config.models import Device, Link
@@ -48,6 +48,8 @@ class RtosLink(Link):
             "host": ("transport", "udp", "serial_over_tcp"),
             **dict.fromkeys(("port", "serial"), ("transport", "serial")),
         },
+        groups={"Firmware": ("image_key", "agent_group")},
+        choices={"serial": SERIAL_CHOICES},
     )
 
     driver: Literal["rtos"] = Field(description="The protocol of the link.")
@@ -158,7 +160,10 @@ class FirmwareKeys(Model):
 class RtosDevice(Device):
     """A board with a real-time operating system. Each link has one."""
 
-    form_hints: ClassVar[FormHints] = FormHints(labels={"fallback": "Fallback values"})
+    form_hints: ClassVar[FormHints] = FormHints(
+        labels={"fallback": "Fallback values"},
+        groups={MONITORING: ("watch", "fallback"), "Firmware updates": ("firmware",)},
+    )
 
     watch: Literal["health"] | None = Field(
         None,
@@ -178,7 +183,7 @@ class RtosDevice(Device):
 class RtosTag(Tag):
     """An application value, operating system figure or firmware counter of the board."""
 
-    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"))
+    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"), groups={"Commands": ("lease",)})
 
     at: AddressField = Field(
         description="`point:NAME`, a value of the application; `task:NAME.FIGURE`, `heap:…`, `pool:…`, "

@@ -13,7 +13,7 @@ from pydantic import ConfigDict, Field, PlainValidator, WithJsonSchema
 from drivers.s7.address import BYTE_MAX, WIDTHS, Address, bit_of, parse_address
 from drivers.s7.data_types import CODES, DataType, parse_type
 from drivers.s7.variable import NUMBERED_AREAS, Area, Variable
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import DATA_FORMAT, LIMITS, FormHints
 from gateway.config.installing import missing_library
 from gateway.config.kinds import DriverModels
 from gateway.config.local_dates import TimeZoneKey, time_zone_problem
@@ -75,7 +75,14 @@ class S7Link(Link):
     """A connection to one controller."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="Siemens S7", common=("host", "rack", "slot"), examples={"host": "10.0.0.5"}
+        title="Siemens S7",
+        common=("host", "rack", "slot"),
+        examples={"host": "10.0.0.5"},
+        groups={
+            "Connection type and TSAPs": ("connection", "local_tsap", "remote_tsap"),
+            LIMITS: ("max_items",),
+        },
+        labels={"connection": "Connection type", "local_tsap": "Local TSAP", "remote_tsap": "Remote TSAP"},
     )
 
     driver: Literal["s7"] = Field(description="The protocol of the link.")
@@ -152,7 +159,17 @@ class S7Tag(Tag):
 
     model_config = ConfigDict(json_schema_extra=_adjust_schema)
     decoder_keys: ClassVar[frozenset[str]] = frozenset({"encoding"})
-    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"))
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type"),
+        groups={DATA_FORMAT: ("bit", "text")},
+        examples={"at": "DB10.DBD4"},
+        choices={
+            "type": {
+                name: name
+                for name in ("Bool", "Byte", "Word", "DWord", "Int", "UInt", "DInt", "UDInt", "Real", "LReal")
+            }
+        },
+    )
 
     at: Annotated[Address, _validator(lambda value: parse_address(str(value))), _TEXT_SCHEMA] = Field(
         description="`DB10.DBD4`, `DB10.DBX0.3`, `MW20`, `I0.1`, `QB2`, `T5`, `C5`; a data block and the "

@@ -8,7 +8,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import ConfigDict, Field, PlainValidator, WithJsonSchema
 
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import DATA_FORMAT, FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.models import Device, Link, TimeZone
 from gateway.config.scalars import format_value
@@ -61,7 +61,17 @@ class SnmpLink(Link):
     """An SNMP agent."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="SNMP", common=("host", "community_file"), examples={"host": "10.0.0.7"}
+        title="SNMP",
+        common=("host", "community_file"),
+        examples={"host": "10.0.0.7"},
+        groups={"Version and login": ("version", "user", "auth_file", "auth", "privacy_file", "privacy")},
+        labels={
+            "auth": "Authentication protocol",
+            "auth_file": "Authentication password",
+            "privacy": "Encryption protocol",
+            "privacy_file": "Encryption password",
+        },
+        shown_if={**dict.fromkeys(("auth", "auth_file", "privacy", "privacy_file"), ("user",))},
     )
 
     driver: Literal["snmp"] = Field(description="The protocol of the link.")
@@ -126,6 +136,7 @@ class SnmpLink(Link):
 class SnmpDevice(Device):
     """An agent's objects, or one row of its tables, such as a port of a switch."""
 
+    address_keys: ClassVar[tuple[str, ...]] = ("index",)
     form_hints: ClassVar[FormHints] = FormHints(common=("index",))
 
     index: Annotated[str, PlainValidator(_index), WithJsonSchema({"type": ["string", "integer"]})] | None = (
@@ -168,7 +179,13 @@ class SnmpTag(Tag):
     """An object of the agent."""
 
     model_config = ConfigDict(json_schema_extra=_adjust_schema)
-    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"), examples={"at": "1.3.6.1.2.1.1.3.0"})
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type"),
+        examples={"at": "1.3.6.1.2.1.1.3.0"},
+        groups={DATA_FORMAT: ("fallback",), "Counters": ("rate", "discontinuity")},
+        labels={"at": "OID", "fallback": "Fallback OID"},
+        shown_if={"discontinuity": ("rate",), "time_zone": ("type", "datetime")},
+    )
     # `invalid` applies to the number before it becomes a rate or a bool.
     decoder_keys: ClassVar[frozenset[str]] = frozenset({"invalid", "encoding"})
     find_obsolete_keys: ClassVar[ObsoleteKeys | None] = _obsolete_keys

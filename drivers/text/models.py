@@ -9,7 +9,7 @@ from typing import Annotated, ClassVar, Final, Literal
 from pydantic import AfterValidator, Field
 
 from gateway.client.messages.models import MessageKeys, MessageTag, format_where
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import SERIAL_CHOICES, FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.lines import Line, Port, canonical_port
 from gateway.config.model import defaults
@@ -48,7 +48,10 @@ class TextLink(Link):
         title="Text lines",
         common=("host", "port", "serial", "delimiter"),
         labels={"port": "Or: serial port"},
-        examples={"host": "10.0.0.9:4001", "delimiter": r"\r\n"},
+        examples={"host": "10.0.0.9:4001", "delimiter": "\\r\\n"},
+        groups={"Line format": ("start", "aligned", "max_line")},
+        shown_if={"serial": ("port",)},
+        choices={"serial": SERIAL_CHOICES},
     )
 
     driver: Literal["text"] = Field(description="The protocol of the link.")
@@ -98,6 +101,7 @@ class TextLink(Link):
 class TextDevice(MessageKeys, Device):
     """A device that sends lines, by itself or on request."""
 
+    address_keys: ClassVar[tuple[str, ...]] = ("request",)
     form_hints: ClassVar[FormHints] = FormHints(
         common=("request", "columns", "separator", "pattern", "stale_after"), examples={"request": r"SI\r\n"}
     )

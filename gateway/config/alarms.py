@@ -10,6 +10,7 @@ import msgspec
 from pydantic import BeforeValidator, Field, GetCoreSchemaHandler, GetJsonSchemaHandler, WithJsonSchema
 from pydantic_core import CoreSchema, core_schema
 
+from gateway.config import form_layouts
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Model, Name
 from gateway.config.scalars import choice, format_choices, format_value
@@ -22,6 +23,7 @@ from gateway.core.point import NUMBER_TYPES, ValueType
 Priority: TypeAlias = Literal["low", "medium", "high", "urgent"]
 LIMITS: Final = ("low_low", "low", "high", "high_high")
 """Conditions that compare a number, in rising order of their limits."""
+BOOL_NAMES: Final = {"on": 1, "off": 0}  # as the console shows a bool that has no `enum`
 _ABOVE: Final = ("high", "high_high")
 
 
@@ -48,6 +50,12 @@ class _OrNumber(msgspec.Struct, frozen=True):
 
 class AlarmCondition(Model):
     """Settings that a single condition can override in its alarm."""
+
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("limit", "over", "priority", "text"),
+        groups={"Delays and acknowledgement": ("on_delay", "off_delay", "latch")},
+        labels={"text": "Message", "latch": "Keep until acknowledged"},
+    )
 
     priority: Priority | None = Field(None, description="Default: the alarm's setting.")
     text: Text = Field("", description="Default: the alarm's setting.")
@@ -100,6 +108,15 @@ States = Annotated[
 class _Alarm(Model):
     """The keys that alarms of tags and of devices share."""
 
+    form_hints: ClassVar[FormHints] = FormHints(
+        labels={
+            "text": "Message",
+            "silent": "No data for",
+            "latch": "Keep until acknowledged",
+            "group": "First-out group",
+        }
+    )
+
     silent_ns: Annotated[int, Duration("1s", "30d")] | None = Field(
         None,
         alias="silent",
@@ -137,18 +154,7 @@ class DeviceAlarm(_Alarm):
 class TagAlarm(_Alarm):
     """The `alarm` settings of a tag."""
 
-    form_hints: ClassVar[FormHints] = FormHints(
-        common=("high", "low", "high_high", "low_low", "when", "priority", "text"),
-        labels={
-            "high": "High limit",
-            "low": "Low limit",
-            "high_high": "High-high limit",
-            "low_low": "Low-low limit",
-            "when": "At value",
-            "text": "Message",
-            "rate": "Rate of change",
-        },
-    )
+    form_hints: ClassVar[FormHints] = form_layouts.TAG_ALARM
 
     high_high: Annotated[AlarmLimit, _OrNumber()] | None = Field(
         None,
@@ -275,7 +281,7 @@ class TagAlarm(_Alarm):
             return
         for state in self.when or ():
             if isinstance(state, str) and value_type is not ValueType.STRING:
-                names = [*labels, *flags]
+                names = [*labels, *flags] or (list(BOOL_NAMES) if value_type is ValueType.BOOL else [])
                 if state not in names:
                     yield Problem(
                         path,

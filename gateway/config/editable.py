@@ -36,6 +36,16 @@ SERVERS: Final = Collection(
     companion=Companion(kind="expose", key="link"),
 )
 _HOST: Final = (
+    Collection(
+        kind="gateway",
+        path=("gateway",),
+        title="This gateway",
+        noun="gateway",
+        about="Receivers tell gateways apart by their names, so give each its own.",
+        layout="single",
+        order=95,
+        summary=("name", "site", "time_zone"),
+    ),
     DEVICES,
     LINKS,
     Collection(

@@ -11,7 +11,9 @@ from pydantic import BaseModel
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 from pydantic_core import core_schema
 
-from gateway.config.form_hints import FormHints, hints_of
+from gateway.config.form_help import form_help
+from gateway.config.form_hints import LINK_OVERRIDES, FormHints, hints_of
+from gateway.config.form_vocabulary import OTHER, STANDARD, default_label, group_titles
 from gateway.config.model import Model
 from gateway.config.secret_fields import fields_of
 from gateway.config.secret_marks import KEYWORD, Secret
@@ -21,24 +23,6 @@ _MODEL: Final = "x-model"
 _SHORT_FORM: Final = 6  # a model without hints shows all its keys if it has no more than this
 _OWN_KEYS_SHOWN: Final = 3  # otherwise it shows this many of the keys that it adds to its base class
 _SCALARS: Final = ("boolean", "integer", "number", "string")
-_LABELS: Final = {
-    "allow": "Allowed clients",
-    "at": "Address",
-    "ca": "CA certificates",
-    "cert": "Certificate",
-    "eu": "Engineering values",
-    "expr": "Expression",
-    "key_file": "Private key",
-    "listen": "Listen on",
-    "match": "Tags",
-    "max": "Maximum",
-    "min": "Minimum",
-    "serial": "Serial settings",
-    "username": "User name",
-}
-_WORDS: Final = {
-    word.lower(): word for word in ("CA", "ID", "MQTT", "QoS", "SAS", "TLS", "TTL", "URI", "URL")
-}
 
 
 class Variant(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -59,6 +43,7 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     types: tuple[str, ...] = ()  # JSON Schema types of a value that is typed freely
     choices: tuple[Any, ...] = ()
+    title: str = ""  # of the typed value or choice, among the alternatives
     units: tuple[str, ...] = ()  # of a duration or a size
     is_secret: bool = False  # it names a secret file
     inline_secret: str = ""  # the `x-secret` of a value that is written to the YAML: value, url or entries
@@ -88,6 +73,13 @@ class FormField(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     example: str = ""
     refers: tuple[str, ...] = ()
     shown_if: tuple[str, ...] = ()
+    hidden_if: tuple[str, ...] = ()
+    section: str = ""  # the title of its folded group, unless it is common
+    choice_labels: Mapping[str, str] = {}
+    columns: tuple[str, ...] = ()
+    is_unlisted: bool = False  # it is shown only if the entry has it
+    is_override: bool = False  # it replaces a setting of the device's link
+    is_lifted: bool = False  # the fields of this mapping appear among those of its parent
 
 
 class Group(msgspec.Struct, frozen=True, kw_only=True):
@@ -133,18 +125,32 @@ class Shapes:
         self.groups[name] = replace(group, fields=(*kept, *fields))
         return replace(variant, group=name)
 
-    def shape(self, schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> Shape:
-        """Return the shape of a schema. `definitions` is the `$defs` of its root."""
-        shape = Shape()
+    def mapping(self, *fields: FormField) -> Shape:
+        """Return the shape of a mapping with these fields."""
+        name = self._name(f"+{len(self.groups)}")
+        self.groups[name] = Group(about="", fields=fields)
+        return Shape(variants=(Variant(group=name),))
+
+    def shape(
+        self, schema: Mapping[str, Any], definitions: Mapping[str, Any], parts: tuple[FormHints, ...] = ()
+    ) -> Shape:
+        """Return the shape of a schema. `definitions` is the `$defs` of its root; see `FormHints.parts`."""
+        shape = Shape(title=next((part.title for part in parts if not part.common), ""))
         for option in _options(schema, definitions):
-            shape = self._add(shape, option, definitions)
+            shape = self._add(shape, option, definitions, parts)
             if (mark := option.get(KEYWORD) or schema.get(KEYWORD)) and mark != "file":
                 shape = replace(shape, inline_secret=mark)
         if shape.items is not None and not shape.inline_secret:  # a list of scalars has only one input
             shape = replace(shape, inline_secret=shape.items.inline_secret)
         return shape
 
-    def _add(self, shape: Shape, option: Mapping[str, Any], definitions: Mapping[str, Any]) -> Shape:
+    def _add(
+        self,
+        shape: Shape,
+        option: Mapping[str, Any],
+        definitions: Mapping[str, Any],
+        parts: tuple[FormHints, ...],
+    ) -> Shape:
         kind = option.get("type")
         if "const" in option or "enum" in option:
             return replace(shape, choices=(*shape.choices, *option.get("enum", [option.get("const")])))
@@ -164,7 +170,9 @@ class Shapes:
             length = option["minItems"] if option.get("minItems", 0) == option.get("maxItems") else 0
             return replace(shape, items=self.shape(items, definitions), length=length)
         if "properties" in option:
-            return replace(shape, variants=(*shape.variants, Variant(group=self._group(option, definitions))))
+            hints = next((part for part in parts if {*part.common} == {*option["properties"]}), FormHints())
+            variant = Variant(group=self._group(option, definitions, hints), title=hints.title)
+            return replace(shape, variants=(*shape.variants, variant))
         if kind == "object":
             values = [*option.get("patternProperties", {}).values(), option.get("additionalProperties")]
             known = next((value for value in values if isinstance(value, dict)), {})
@@ -174,26 +182,35 @@ class Shapes:
     def _name(self, identity: str) -> str:
         return self._names.setdefault(identity, f"g{len(self._names)}")
 
-    def _group(self, schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> str:
-        identity = schema.get(_MODEL) or repr(schema)
+    def _group(self, schema: Mapping[str, Any], definitions: Mapping[str, Any], hints: FormHints) -> str:
+        identity = schema.get(_MODEL) or repr((schema, hints))
         is_known = identity in self._names  # also while it is being converted, if it refers to itself
         name = self._name(identity)
         if not is_known:
             model = self._models.get(identity)
-            hints = FormHints() if model is None else hints_of(model)
+            hints = hints if model is None else hints_of(model)
             properties = {key: value for key, value in schema["properties"].items() if "const" not in value}
             required = schema.get("required", ())
             common = _common_keys(properties, required, model)
+            titles = group_titles(hints)
             fields = [
                 self._field(key, properties[key], definitions, hints)
-                for key in dict.fromkeys((*common, *properties))
+                for key in dict.fromkeys((*common, *titles, *properties))
+                if key in properties
             ]
             if model is not None:
                 fields = [_with_implied_secret(field, model) for field in fields]
             self.groups[name] = Group(
                 about=" ".join(schema.get("description", "").partition("\n\n")[0].split()),
                 fields=tuple(
-                    replace(field, is_required=field.key in required, is_common=field.key in common)
+                    replace(
+                        field,
+                        is_required=field.key in required,
+                        is_common=field.key in common,
+                        help=hints.help[field.key] if field.key in hints.help else _help(field, fields),
+                        section="" if field.key in common else titles.get(field.key, OTHER),
+                        is_override=titles.get(field.key) == LINK_OVERRIDES,
+                    )
                     for field in fields
                 ),
             )
@@ -202,7 +219,7 @@ class Shapes:
     def _field(
         self, key: str, schema: Mapping[str, Any], definitions: Mapping[str, Any], hints: FormHints
     ) -> FormField:
-        shape = self.shape(schema, definitions)
+        shape = self.shape(schema, definitions, hints.parts.get(key, ()))
         if key in hints.literal:
             values = shape.values and replace(shape.values, is_literal=True)
             shape = replace(shape, values=values, is_literal=values is None)
@@ -210,16 +227,27 @@ class Shapes:
         about = self.groups.get(shape.variants[0].group) if shape.variants else None
         return FormField(
             key=key,
-            label=hints.labels.get(key) or _label(key, is_secret=shape.is_secret),
+            label=hints.labels.get(key) or default_label(key, is_secret=shape.is_secret),
             shape=shape,
             help=schema.get("description") or ("" if about is None else about.about),
             is_action=key in hints.actions,
             default=schema.get("default"),
             initial=hints.initial.get(key),
             example=hints.examples.get(key, ""),
-            refers=hints.refers.get(key, ()),
+            refers=hints.refers.get(key, STANDARD.refers.get(key, ())),
             shown_if=hints.shown_if.get(key, ()),
+            hidden_if=hints.hidden_if.get(key, ()),
+            choice_labels=hints.choices.get(key, {}),
+            columns=hints.columns.get(key, ()),
+            is_unlisted=key in (*hints.hidden, *STANDARD.hidden),
         )
+
+
+def _help(field: FormField, fields: Collection[FormField]) -> str:
+    labels = {other.key: other.label for other in fields if other is not field}
+    return form_help(
+        field.help, labels, has_rows=field.shape.values is not None, is_secret=field.shape.is_secret
+    )
 
 
 def _with_implied_secret(field: FormField, model: type[BaseModel]) -> FormField:
@@ -262,11 +290,3 @@ def _common_keys(
         own = [field.alias or name for name, field in model.model_fields.items() if name not in inherited]
     unhinted = [key for key in keys if key in required and key not in hinted]
     return [key for key in dict.fromkeys((*unhinted, *own[:_OWN_KEYS_SHOWN], *hinted)) if key in keys]
-
-
-def _label(key: str, *, is_secret: bool) -> str:
-    if key in _LABELS:
-        return _LABELS[key]
-    words = [_WORDS.get(word, word) for word in (key.removesuffix("_file") if is_secret else key).split("_")]
-    text = " ".join(words)
-    return text[:1].upper() + text[1:]

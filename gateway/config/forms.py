@@ -5,19 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final, TypeVar
+from zoneinfo import available_timezones
 
 import msgspec
 from msgspec.structs import replace
 
 from gateway.config.editable import LINKS, SERVERS, collections
 from gateway.config.feature_sections import DeclaredSection, section_models
+from gateway.config.form_hints import FormHints, hints_of
 from gateway.config.form_shapes import FormField, Group, Shape, Shapes, Variant
 from gateway.config.journal import JournalSection
 from gateway.config.kinds import Kinds, driver_endpoint_fields
 from gateway.config.model import Model
-from gateway.config.models import Commands, ScanSection
+from gateway.config.models import Commands, GatewaySection, ScanSection
 from gateway.config.publish import Publish
 from gateway.config.repeat import REPEAT_SCHEMA
+from gateway.config.starter import STARTER_NAME
 from gateway.config.tag import Tag
 from gateway.config.values import DURATION_SCHEMA
 from gateway.config.virtual import VirtualDevice, VirtualTag
@@ -26,6 +29,17 @@ from gateway.core.feature import Collection
 _T = TypeVar("_T")
 _FIRST_UPLINK: Final = "mqtt"
 _TEXT: Final = Shape(types=("string",))
+_REPEAT: Final = FormHints(
+    common=("count", "stride", "first", "over"),
+    labels={
+        "count": "Number of tags",
+        "stride": "Address step",
+        "first": "First number",
+        "over": "Step through",
+    },
+    choices={"over": {"at": "addresses", "bit": "bits"}},
+    help={"over": ""},
+)
 
 
 class Forms(msgspec.Struct, frozen=True, kw_only=True):
@@ -35,6 +49,8 @@ class Forms(msgspec.Struct, frozen=True, kw_only=True):
     groups: dict[str, Group]
     collections: tuple[Collection, ...]
     errors: tuple[str, ...]  # the plug-ins that have no form, each with the reason
+    time_zones: tuple[str, ...] = ()
+    starter_name: str = STARTER_NAME  # forms ask for a name while the gateway has this one
 
 
 def describe_forms(kinds: Kinds) -> Forms:
@@ -55,6 +71,7 @@ class _Builder:
         uplinks = self._each("uplink", self._kinds.uplinks, self._uplink)
         uplinks = tuple(sorted(uplinks, key=self._uplink_rank))
         sections = {
+            "gateway": self._of(GatewaySection),
             "links": Shape(values=Shape(variants=self._each("driver", drivers, self._links))),
             "devices": Shape(values=Shape(variants=(*devices, self._virtual_device()))),
             "uplinks": Shape(values=Shape(variants=uplinks)),
@@ -74,6 +91,7 @@ class _Builder:
             groups=shapes.groups,
             collections=tuple(collection for collection in collections() if collection.path[0] in sections),
             errors=tuple(dict.fromkeys(self._errors)),
+            time_zones=tuple(sorted(available_timezones() - {"localtime", "Factory"})),
         )
 
     def _uplink_rank(self, variant: Variant) -> tuple[bool, bool]:
@@ -107,7 +125,28 @@ class _Builder:
     def _device(self, driver: str) -> Iterator[Variant]:
         models = self._kinds.drivers[driver]
         device = self._shapes.variant(models.device, driver=driver)
-        yield self._with_tags(device, replace(self._tag(models.tag), title="Read from the device"))
+        tag = replace(self._tag(models.tag), title="Read from the device")
+        yield self._shapes.extend(self._with_tags(device, tag), *self._defaults(tag, hints_of(models.tag)))
+
+    def _defaults(self, tag: Variant, hints: FormHints) -> Iterator[FormField]:
+        """Yield the field with which a device sets keys for all its tags, if there are such keys."""
+        fields = [
+            replace(
+                field,
+                help="For all tags that do not have their own.",
+                shape=replace(field.shape, variants=()),
+                is_common=True,
+                is_required=False,
+                section="",
+                shown_if=(),
+                hidden_if=(),
+            )
+            for field in self._shapes.groups[tag.group].fields
+            if field.key in hints.device_defaults and not field.is_unlisted
+        ]
+        if fields:
+            shape = self._shapes.mapping(*fields)
+            yield FormField(key="defaults", label="Defaults", shape=shape, is_common=True, is_lifted=True)
 
     def _virtual_device(self) -> Variant:
         return self._with_tags(self._shapes.variant(VirtualDevice), None)
@@ -116,8 +155,9 @@ class _Builder:
         repeat = FormField(
             key="repeat",
             label="Repeat",
-            help=REPEAT_SCHEMA["description"],
-            shape=replace(self._shapes.shape(REPEAT_SCHEMA, {}), is_optional=True),
+            help="Creates a numbered series of tags. Put `{n}` in the name.",
+            section="Series of tags",
+            shape=replace(self._shapes.shape(REPEAT_SCHEMA, {}, (_REPEAT,)), is_optional=True),
         )
         return self._shapes.extend(self._shapes.variant(model), repeat)
 
@@ -133,6 +173,7 @@ class _Builder:
                 help="Supplies the tags and settings of a known type of device.",
                 shape=_TEXT,
                 refers=("template", "device map"),
+                is_common=True,
             ),
         )
 
@@ -142,7 +183,8 @@ class _Builder:
             points = FormField(
                 key="points",
                 label="Tags",
-                help="Each as device/tag. `*` is a wildcard; matching tags are `stride` addresses apart.",
+                help="Each as device/tag. `*` is a wildcard; matching tags are one address step apart.",
+                columns=("device/tag", ""),
                 shape=Shape(values=self._of(server.point)),
                 is_required=True,
                 is_common=True,

@@ -7,6 +7,7 @@ from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
+from gateway.config import form_layouts
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Model, Name, TopicText, defaults
 from gateway.config.scalars import format_choices, format_value
@@ -69,6 +70,8 @@ _FORMAT_KEYS: Final = {
 
 class Report(Model):
     """Which of the values read are sent. Events are always sent."""
+
+    form_hints: ClassVar[FormHints] = FormHints(labels={"on": "Send on", "min": "Minimum interval"})
 
     on: Literal["change", "scan"] = Field(
         "change",
@@ -145,6 +148,8 @@ class AlarmBuffer(Model):
 class Buffer(Model):
     """Buffering of values while the uplink is down."""
 
+    form_hints: ClassVar[FormHints] = FormHints(labels={"max": "Maximum size", "full": "When full"})
+
     keep_ns: Annotated[int, Duration("1s")] = Field(
         "7d",
         validate_default=True,
@@ -183,12 +188,7 @@ class Buffer(Model):
 class Publish(Model):
     """A publish rule: which tags go to which topic, and in what format. Every matching rule applies."""
 
-    form_hints: ClassVar[FormHints] = FormHints(
-        common=("uplink", "match", "topic", "format", "template"),
-        initial={"topic": "{gateway}/{device}/{tag}"},
-        refers={"uplink": ("uplink",)},
-        shown_if={"template": ("format", "template")},
-    )
+    form_hints: ClassVar[FormHints] = form_layouts.PUBLISH
 
     match: Patterns = Field(
         ("*/*",),

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Final
 
 MAIN_FILE: Final = "gateway.yaml"
+STARTER_NAME: Final = "gw1"  # the name of the gateway in the starter configuration
 STARTER: Final = Path(__file__).with_name("starter.yaml")
 
 

@@ -7,10 +7,11 @@ from typing import Annotated, ClassVar, Final, Literal, NamedTuple
 
 from pydantic import Field, PlainValidator, WithJsonSchema
 
+from gateway.config import form_layouts
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Model
 from gateway.config.scalars import format_choices, format_value
-from gateway.config.value_keys import PAIR_SCHEMA
+from gateway.config.value_keys import PAIR_SCHEMA, parse_number
 from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import Problem
 from gateway.core.formatting import exact
@@ -23,6 +24,8 @@ def _number_pair(value: object) -> tuple[float, float]:
         if low < high and abs(low) != float("inf") and abs(high) != float("inf"):
             return low, high
         raise fault(f"[{numbers[0]}, {numbers[1]}]", "[low, high] with low below high")
+    for number in numbers:
+        parse_number(number)
     raise fault(format_value(value), "two numbers, [low, high]")
 
 
@@ -78,7 +81,7 @@ OutOfRangeField = Annotated[
 class Write(Model):
     """Makes a tag writable and defines how it is written."""
 
-    form_hints: ClassVar[FormHints] = FormHints(common=("min", "max"), initial={"queue": "every"})
+    form_hints: ClassVar[FormHints] = form_layouts.WRITE
 
     expr: Text | None = Field(
         None,

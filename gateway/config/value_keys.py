@@ -61,6 +61,8 @@ def _pair(value: object, name: str) -> tuple[float, float]:
     numbers = value if isinstance(value, list) else []
     if len(numbers) == 2 and all(isinstance(n, int | float) and not isinstance(n, bool) for n in numbers):
         return numbers[0], numbers[1]
+    for number in numbers:
+        parse_number(number)
     raise fault(f"{name} of scale is {format_value(value)}", f"{name}: [low, high]")
 
 

@@ -25,7 +25,25 @@ _BOOLEAN_CALL: Final = re.compile(r"\s*(?:all|any|vote)\([^()]*(?:\([^()]*\)[^()
 class VirtualTag(Tag):
     """A calculated tag, in any device or in one without a link."""
 
-    form_hints: ClassVar[FormHints] = FormHints(title="Calculated", common=("expr",))
+    form_hints: ClassVar[FormHints] = FormHints(
+        title="Calculated",
+        common=("expr",),
+        groups={
+            "Totals and averages": ("every", "offset", "over", "while", "so_far", "late"),
+            "Calculation": ("start", "tolerance", "learn"),
+        },
+        labels={
+            "every": "Period",
+            "over": "Sliding window",
+            "offset": "Start of the period",
+            "late": "Accept late values for",
+            "start": "Initial value",
+            "learn": "Learning period",
+            "so_far": "Running result",
+        },
+        help={"scan": "Default: whenever one of its inputs changes."},
+        shown_if={**dict.fromkeys(("offset", "late"), ("every",))},
+    )
     # There is no raw value, so these are not keys, and are not inherited from `defaults`.
     scale: ClassVar[None] = None  # type: ignore[misc]  # removes the field
     invalid: ClassVar[tuple[()]] = ()  # type: ignore[misc]  # removes the field
@@ -145,6 +163,9 @@ class VirtualDevice(Device):
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
+        if not self.enabled:
+            expected = "a device with a connection: disable the devices from which its tags are calculated"
+            yield Problem(("enabled",), "a disabled device without a link", expected)
         if "demote" in self.model_fields_set:
             yield Problem(
                 ("demote",), "demote on a device without a link", "no demote, because nothing is read"
@@ -162,6 +183,7 @@ def keys_of(model: type[Tag]) -> frozenset[str]:
 
 
 VIRTUAL_KEYS: Final = keys_of(VirtualTag)
+INHERITED_VIRTUAL_KEYS: Final = VIRTUAL_KEYS - _DRIVER_ONLY_DEFAULTS
 
 
 def as_virtual(node: Node, defaults: AbstractSet[int], *, driver_keys: frozenset[str]) -> Node | None:

@@ -51,7 +51,8 @@ class WebClientKeys(Model):
             "token_url": "OAuth token URL",
             "scopes": "OAuth scopes",
             "audience": "OAuth audience",
-        }
+        },
+        shown_if={**dict.fromkeys(("secret_file", "token_url", "scopes", "audience"), ("client",))},
     )
 
     url: Url = Field(description="URL of the server.")

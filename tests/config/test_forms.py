@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+import re
+from collections import Counter
+from typing import Annotated, ClassVar, Literal
 
 import msgspec
 import pytest
 from pydantic import Field
 
-from gateway.config.form_hints import hints_of
+from gateway.config.form_help import form_help
+from gateway.config.form_hints import TAG_TYPE, FormHints, hints_of
+from gateway.config.form_vocabulary import OTHER
 from gateway.config.forms import describe_forms
 from gateway.config.kinds import DriverModels, Kinds
 from gateway.config.model import Model
@@ -76,7 +80,9 @@ def test_hints_name_only_keys_that_exist(forms):
         hints = vars(model)["form_hints"]
         named = {*hints.common, *hints.labels, *hints.examples, *hints.initial, *hints.refers}
         named |= {*hints.shown_if, *(other for other, *_ in hints_of(model).shown_if.values())}
-        assert named <= keys_of(model).union(*map(keys_of, subclasses(model))), model
+        named |= {*hints.help, *hints.choices, *hints.columns, *hints.hidden, *hints.hidden_if, *hints.parts}
+        named |= {*hints.device_defaults, *(key for keys in hints.groups.values() for key in keys)}
+        assert named - {TAG_TYPE} <= keys_of(model).union(*map(keys_of, subclasses(model))), model
 
 
 def test_common_fields_come_first_and_secrets_are_marked(forms):
@@ -135,3 +141,82 @@ def test_secrets_that_go_into_the_yaml_are_marked(forms):
     forms = describe_forms(Kinds(drivers=drivers, uplinks={}, implicit_driver="meter"))
     [variant] = forms.sections["links"].values.variants
     assert fields_of(forms, variant)["api_key"].shape.inline_secret == "value"
+
+
+def test_no_help_shows_yaml_or_names_a_file_of_the_manual(forms):
+    yaml = re.compile(r"\{[^{}]*: |\{\}|`\w+: |(^|[ `])\[|\.md\b|YAML|credential:")
+    texts = {field.help for group in forms.groups.values() for field in group.fields}
+    assert len(texts) > 500
+    assert sorted(filter(yaml.search, texts)) == []
+
+
+def test_no_form_has_a_label_twice(forms):
+    shown = [group.fields for group in forms.groups.values()]
+    for device in forms.sections["devices"].values.variants:
+        if device.driver:  # a new device is added together with its link
+            link = variant_of(forms.sections["links"].values, driver=device.driver)
+            fields = [*fields_of(forms, device).values(), *fields_of(forms, link).values()]
+            shown.append([field for field in fields if not field.is_override])
+    counts = [Counter(field.label for field in fields if not field.is_unlisted) for fields in shown]
+    assert [label for labels in counts for label, count in labels.items() if count > 1] == []
+
+
+def test_the_forms_of_common_tasks_are_short_and_have_a_group_for_every_key(forms):
+    variants = [v for name in ("links", "devices", "uplinks") for v in forms.sections[name].values.variants]
+    for device in forms.sections["devices"].values.variants:
+        variants += fields_of(forms, device)["tags"].shape.values.variants
+    variants += fields_of(forms, forms.sections["notify"].variants[0])["to"].shape.values.variants
+    ungrouped = set()
+    for variant in variants:
+        fields = [field for field in fields_of(forms, variant).values() if field.key not in variant.fixed]
+        ungrouped |= {field.key for field in fields if field.section == OTHER and not field.is_unlisted}
+        sizes = Counter(field.section for field in fields if not field.shown_if and not field.is_hidden)
+        assert max(sizes.values()) <= 10, (variant, sizes)
+    assert not ungrouped
+
+
+def test_conditions_and_menu_texts_name_values_that_the_key_accepts(forms):
+    for group in forms.groups.values():
+        closed = {
+            field.key: {str(choice).lower() for choice in field.shape.choices}
+            for field in group.fields
+            if field.shape.choices and not field.shape.types
+        }
+        for field in group.fields:
+            for key, *values in filter(
+                None, (field.shown_if, field.hidden_if, (field.key, *field.choice_labels))
+            ):
+                assert key not in closed or {value.lower() for value in values} <= closed[key], field.key
+
+
+@pytest.mark.parametrize(
+    ("description", "expected"),
+    [
+        ("Rights: `{operator: write, viewer: read}`. See roles.md.", "Rights, such as operator → write."),
+        ("Classes: `[1, 2]`. Requires `wake_after`.", "Classes: `1, 2`. Requires “Wake-up time”."),
+        ("Only with `mode: fast`. Use `{}` for the defaults.", "Only with “Mode” set to fast."),
+        ("File with the PIN, or credential:NAME.", "The PIN."),
+        ("It can contain `{site}` and `a[0]`.", "It can contain `{site}` and `a[0]`."),
+    ],
+)
+def test_a_description_becomes_help_for_the_form(description, expected):
+    assert form_help(description, {"wake_after": "Wake-up time"}, has_rows=True, is_secret=True) == expected
+
+
+def test_a_plug_in_adds_to_the_inherited_groups_and_to_the_device_form():
+    class MeterTag(Tag):
+        form_hints: ClassVar[FormHints] = FormHints(
+            groups={"Billing": ("tariff", "deadband")}, device_defaults=("tariff",)
+        )
+        tariff: int = 1
+
+    drivers = {"meter": DriverModels(link=MeterLink, device=Device, tag=MeterTag)}
+    forms = describe_forms(Kinds(drivers=drivers, uplinks={}, implicit_driver="meter"))
+    device = fields_of(forms, forms.sections["devices"].values.variants[0])
+    tag = fields_of(forms, device["tags"].shape.values.variants[0])
+    assert [tag[key].section for key in ("tariff", "deadband", "priority")] == [
+        "Billing",
+        "Billing",
+        "Publishing",
+    ]
+    assert list(fields_of(forms, device["defaults"].shape.variants[0])) == ["scan", "tariff"]

@@ -15,6 +15,7 @@ MACHINE = {
     "temperature": None,
 }
 STATUS = {
+    "gateway": "gw1",
     "links": [],
     "servers": [],
     "uplinks": [],

@@ -8,7 +8,18 @@ import pytest
 import yaml
 
 from tests.console.console_process import start_site
-from tests.console.form_rig import FORM, apply_draft, control, drafted, error_at, fill, run_test, save
+from tests.console.form_rig import (
+    FORM,
+    apply_draft,
+    choose_device,
+    control,
+    drafted,
+    error_at,
+    fill,
+    open_form,
+    run_test,
+    save,
+)
 from tests.console.page_rig import FIND, SCRIPT
 from tests.peers import free_port, require
 from tests.system.process import no_tracebacks
@@ -75,16 +86,6 @@ def erik(console):
     client = console.client("erik")
     yield client
     client("DELETE", "config/draft")
-
-
-def open_form(page, **request):
-    script = """async (request) => {
-      const url = new URL(`${document.body.dataset.static}entry-form.js`, location.href);
-      const { openForm } = await import(url);
-      openForm(request);
-    }"""
-    page.evaluate(script, request)
-    page.wait_for_selector(f"{FORM} :is(form, .notice.bad)")
 
 
 def test_saving_an_untouched_form_changes_nothing(open_page, erik):
@@ -176,6 +177,7 @@ def test_the_form_of_a_text_device_keeps_a_space_as_the_separator(open_page, eri
 
 def test_an_error_is_shown_at_its_field_and_the_input_is_kept(open_page, erik):
     page = open_page("erik", "devices?add=device")
+    choose_device(page)
     page.click(f"{FORM} button.main")
     assert error_at(page, "name") == "Enter a name."
     fill(page, {"name": "oven", "link.host": "127.0.0.1:1"})
@@ -184,11 +186,10 @@ def test_an_error_is_shown_at_its_field_and_the_input_is_kept(open_page, erik):
     fill(page, {"name": "a b"})
     page.click(f"{FORM} button.main")
     assert "'a b'" in error_at(page, "name")
-    page.locator(f"{FORM} summary:text-is('Advanced')").first.click()
     fill(page, {"name": "Kühler", "link.timeout": "soon", "link.host": "127.0.0.1:99999"})
-    page.locator(f"{FORM} summary:text-is('Advanced')").first.click()
+    page.click(f"{FORM} summary:has-text('Timing and retries')")
     page.click(f"{FORM} button.main")
-    assert "'soon'" in error_at(page, "link.timeout")  # Advanced has opened again
+    assert "'soon'" in error_at(page, "link.timeout")  # its group has opened again
     assert "99999" in error_at(page, "link.host")
     assert control(page, "link.timeout").input_value() == "soon"
     assert erik("GET", "config/draft").code == 404
@@ -317,6 +318,7 @@ def test_servers_documents_history_and_calculated_devices(open_page, erik, tmp_p
     assert "127.0.0.1:1/hook" not in page.content()
 
     page.goto("devices?add=device")
+    choose_device(page)
     save(page, {"name": "sums", "driver": "calculated", "tag.name": "double", "tag.expr": "oven/sp * 2"})
     page.wait_for_selector("#device-tags td:has-text('oven/sp * 2')")
 
@@ -337,8 +339,10 @@ def test_tags_are_paged_added_edited_in_bulk_and_applied(open_page, erik):
             "type": "uint16",
             "description": ODD,
             "scale.as": "raw, eu",
-            "scale.raw": "0, 10",
-            "scale.eu": "0,2.5",
+            "scale.raw.0": "0",
+            "scale.raw.1": "10",
+            "scale.eu.0": "0",
+            "scale.eu.1": "2.5",
         },
     )
     expected = {"at": 40002, "type": "uint16", "description": ODD, "scale": {"raw": [0, 10], "eu": [0, 2.5]}}
@@ -359,6 +363,13 @@ def test_tags_are_paged_added_edited_in_bulk_and_applied(open_page, erik):
     page.wait_for_selector("tr.good[data-name='big/new']")
 
 
+def test_an_edit_reports_its_effect_unless_the_caller_declines(erik):
+    operation = {"op": "set", "path": ["links", "plc", "timeout"], "value": "7s"}
+    request = {"operations": [operation], "dry_run": True}
+    assert erik("POST", "config/edits", request).json["effect"]["restarts"] == ["link plc"]
+    assert erik("POST", "config/edits", request | {"effect": False}).json["effect"] is None
+
+
 def test_a_form_does_not_overwrite_a_change_from_another_tab(open_page, erik):
     page = open_page("erik", "connections")
     open_form(page, path=["links", "plc"])
@@ -372,8 +383,9 @@ def test_a_form_does_not_overwrite_a_change_from_another_tab(open_page, erik):
 
 def test_a_form_says_which_secrets_go_into_the_yaml(open_page, erik):
     page = open_page("erik", "connections?add=recipient")
-    assert "YAML file in plain text" in page.inner_text(f"{FORM} .field:has([name=webhook]) .plain-text")
+    assert "in plain text" in page.inner_text(f"{FORM} .field:has([name=webhook]) .plain-text")
     page.goto("devices?add=device")
+    choose_device(page)
     fill(page, {"driver": "opcua", "link.url": "opc.tcp://127.0.0.1:1"})
     assert not page.locator(f"{FORM} .plain-text:visible").count()
     fill(page, {"link.url": "opc.tcp://127.0.0.1:1/?token=x"})
@@ -435,7 +447,7 @@ def test_forms_keep_the_settings_of_a_long_form(open_page, erik):
 
     open_form(page, path=[*own, "alarm"])
     fill(page, {"high.as": "value"})
-    assert "limit, priority" in page.inner_text(f"{FORM} .replaced")
+    assert "Limit, Priority" in page.inner_text(f"{FORM} .replaced")
     page = open_page("erik", "devices/p1")
     open_form(page, path=["devices", "p1", "tags", "speed"])
     page.evaluate(OPEN_ALL)

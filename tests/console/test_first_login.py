@@ -42,7 +42,7 @@ def test_the_printed_address_creates_the_administrator_once(site, chromium):
         page.fill(f"[name={name}]", text)
     page.click("button.main")
     page.wait_for_selector("#first-steps")
-    assert page.locator("#first-steps a:not(.done)").count() == 3
+    assert page.locator("#first-steps a:not(.done)").count() == 4
     code = address.partition("=")[2]
     assert code not in "".join(requested) + site.log
     assert site.create_administrator(address) == site.create_administrator(logged) == 409

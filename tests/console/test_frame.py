@@ -59,8 +59,9 @@ def test_any_page_has_a_wall_mode_that_keeps_the_not_live_banner(tmp_path):
     assert '<body class="wall"' in get(tmp_path, "/tags?only=faults&wall")
 
 
-def test_an_empty_gateway_shows_three_steps_to_engineers_only(tmp_path):
+def test_an_empty_gateway_shows_four_steps_to_engineers_only(tmp_path):
     assert steps(get(tmp_path, points=NO_TAGS, cookie="first-steps=hidden")) == {
+        "connections?add=gateway": False,
         "devices?add=device": False,
         "connections?add=uplink": False,
         "connections?add=recipient": False,
@@ -82,4 +83,4 @@ def test_an_empty_gateway_shows_three_steps_to_engineers_only(tmp_path):
     ],
 )
 def test_steps_are_ticked_off_until_all_are_done_or_hidden(tmp_path, site, done):
-    assert list(steps(get(tmp_path, **site)).values()) == done
+    assert list(steps(get(tmp_path, gateway="north", **site)).values()) == (done and [True, *done])

@@ -18,6 +18,7 @@ import pytest
 from tests.console.api_client import PASSWORD
 from tests.console.first_device import broker, meter
 from tests.console.first_run import ADDRESS
+from tests.console.form_rig import choose_device
 from tests.peers import free_port
 from tests.system.listeners import PahoListener
 from tests.system.waiting import ROOT, until
@@ -81,6 +82,7 @@ def test_a_value_of_the_first_device_reaches_the_broker(meter, broker, chromium,
         page.keyboard.press("Enter")
 
         choose(add_device)
+        choose_device(page)
         dialog.locator("[name=name]").fill("meter")
         dialog.locator("[name='link.host']").fill(f"127.0.0.1:{meter}")
         choose(test, dialog)
@@ -93,6 +95,7 @@ def test_a_value_of_the_first_device_reaches_the_broker(meter, broker, chromium,
 
         choose(send_data)
         dialog.locator("[name=name]").fill("plant")
+        dialog.get_by_label("Gateway name").fill("north")
         dialog.get_by_label("Broker URL").fill(f"mqtt://127.0.0.1:{broker.port}")
         choose("Save", dialog)
         dialog.wait_for(state="hidden")
@@ -102,7 +105,7 @@ def test_a_value_of_the_first_device_reaches_the_broker(meter, broker, chromium,
         choose("Apply", dialog)
         message = listener.wait_for(
             lambda message: (
-                message.topic == "gw1/meter/voltage" and json.loads(message.payload)["q"] == "good"
+                message.topic == "north/meter/voltage" and json.loads(message.payload)["q"] == "good"
             ),
             "the value",
         )

@@ -14,7 +14,7 @@ from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.tag_keys import ArgumentsField, EventFieldName, MethodArguments
 from drivers.opcua.server_link import PORT, PolicyName, SecurityName
 from gateway.config.certificate_keys import pair_problems
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.installing import missing_library
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
@@ -77,8 +77,17 @@ class OpcUaLink(Link):
     form_hints: ClassVar[FormHints] = FormHints(
         title="OPC UA",
         common=("url", "security", "username", "password_file"),
-        labels={"url": "Server URL"},
+        labels={
+            "url": "Server URL",
+            "security": "Security mode",
+            "policy": "Security policy",
+            "cert": "User certificate",
+        },
         examples={"url": "opc.tcp://10.0.0.5:4840"},
+        groups={SECURITY: ("policy", "expired_certificate")},
+        help={"security": "With None, others on the network can read and change the traffic."},
+        choices={"security": {"sign_encrypt": "Sign and encrypt", "sign": "Sign", "none": "None"}},
+        hidden_if={"policy": ("security", "none")},
     )
 
     driver: Literal["opcua"] = Field(description="The protocol of the link.")
@@ -184,7 +193,11 @@ class OpcUaLink(Link):
 class OpcUaDevice(Device):
     """A device, which represents a part of the server's address space."""
 
-    form_hints: ClassVar[FormHints] = FormHints(labels={"match": "Discover tags"})
+    address_keys: ClassVar[tuple[str, ...]] = ("root",)
+    form_hints: ClassVar[FormHints] = FormHints(
+        labels={"match": "Discover tags", "root": "Root node"},
+        groups={"Discovery": ("root", "match"), "Commands": ("commands_at_once",)},
+    )
 
     root: AddressField | None = Field(
         None,
@@ -228,7 +241,12 @@ class OpcUaDevice(Device):
 class OpcUaTag(Tag):
     """A tag that represents a variable, a method or the events of an object on the server."""
 
-    form_hints: ClassVar[FormHints] = FormHints(common=("at", "type"), labels={"at": "Node"})
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type"),
+        labels={"at": "Node"},
+        groups={"Sampling, methods and events": ("sampling", "events", "call", "discovered_at")},
+        hidden=("discovered_at",),
+    )
 
     at: AddressField = Field(
         description="Node address: `nsu=URI;s=NAME` with the namespace URI, `ns=2;i=1234` if the namespace "

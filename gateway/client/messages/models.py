@@ -102,7 +102,23 @@ class QualityField(Model):
 class MessageKeys(Model):
     """The keys of a device that sends messages. Use it as `class MyDevice(MessageKeys, Device)`."""
 
-    form_hints: ClassVar[FormHints] = FormHints(literal=("separator",))
+    form_hints: ClassVar[FormHints] = FormHints(
+        literal=("separator",),
+        groups={
+            "Message format": (
+                "format",
+                "columns",
+                "separator",
+                "pattern",
+                "decimal_comma",
+                "records",
+                "where",
+            ),
+            "Time and quality": ("time", "time_optional", "time_zone", "stale_after", "quality"),
+        },
+        labels={"time": "Time field", "quality": "Quality field"},
+        help={"time_zone": "For times without an offset. Default: the gateway's time zone."},
+    )
     # whether `where` makes the items of a list records, even if the tags' paths start with a list step
     where_splits_lists: ClassVar[bool] = False
 
@@ -198,7 +214,10 @@ class MessageTag(Tag):
     is_message_field: ClassVar[bool] = True
     decoder_keys: ClassVar[frozenset[str]] = VALUE_KEYS  # `invalid` precedes the conversion to `type`
     form_hints: ClassVar[FormHints] = FormHints(
-        common=("at", "type"), labels={"at": "Field"}, examples={"at": "power.battery"}
+        common=("at", "type"),
+        labels={"at": "Field"},
+        examples={"at": "power.battery"},
+        groups={"Valid values": ("stale_after", "required")},
     )
 
     at: FieldPath = Field(

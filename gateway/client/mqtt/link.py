@@ -40,6 +40,11 @@ class BrokerLink(Link):
         common=("url", "username", "password_file"),
         labels={"url": "Broker URL"},
         examples={"url": "mqtt://10.0.0.2:1883"},
+        groups={"Broker and session": ("version", "client_id", "session_expiry")},
+        help={
+            "url": "`mqtt://HOST`, or `mqtts://HOST` with TLS. For WebSockets, use `ws://` or `wss://`.",
+            "username": "",
+        },
     )
 
     url: Annotated[BrokerUrl, SecretInUrl()] = Field(

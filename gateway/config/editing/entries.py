@@ -11,6 +11,7 @@ import msgspec
 from gateway.config.editing.document import EditError, Path, as_integer
 from gateway.config.editing.inherited import array_of, inherited_tag, template_tags
 from gateway.config.editing.style import WITH_TAGS, is_tags
+from gateway.config.editing.tag_facts import TagFacts, tag_facts
 from gateway.config.editing.values import FormValues, version_of
 from gateway.config.editing.workspace import Workspace
 from gateway.config.features import HOST_NAMED
@@ -36,6 +37,8 @@ class EntryView(msgspec.Struct, kw_only=True):
     state: str = ""  # compared with the files on disk: new, changed, or empty
     inherited: Any = None  # for a tag: its keys in the device's template or map
     driver: str | None = None  # for a device
+    is_disabled: bool = False  # for a device
+    used_by: list[str] = []  # for a template: its devices, the first of which gives it its `driver`
     tag_count: int | None = None  # for a device or template; an array counts once
 
 
@@ -48,6 +51,8 @@ class EntryPage(EntryView, kw_only=True):
     exists: bool = False
     total: int = 0  # the children that match the filter
     entries: list[EntryView] = []
+    tag: TagFacts | None = None  # for a valid tag that is read from a device
+    template_defaults: Any = None  # for a device: the `defaults` of its template or map
 
 
 def tag_nodes(tags: Node | None) -> Iterator[tuple[Key, Node]]:
@@ -90,10 +95,22 @@ class Entries:
             hidden = self.values.hide(path, list(values.values()) if is_list else values)
             for entry, value in zip(entries, hidden if is_list else hidden.values(), strict=True):
                 entry.value = value
+        facts = defaults = None
+        if len(path) == _TAG_DEPTH and path[0] == "devices" and is_tags(path[:3]):
+            facts = tag_facts(self._workspace, self.driver_of(path[1]), path, view.value)
+        elif view.driver and (template := self._text((*path, "use"))):
+            shared = self._workspace.node_at(("templates", template, "defaults"))
+            defaults = None if shared is None else self.values.hide((*path, "defaults"), to_python(shared))
         view.value = self.values.hide(path, view.value)
         exists = node is not None or view.inherited is not None
         return EntryPage(
-            **msgspec.structs.asdict(view), path=path, exists=exists, total=len(children), entries=entries
+            **msgspec.structs.asdict(view),
+            path=path,
+            exists=exists,
+            total=len(children),
+            entries=entries,
+            tag=facts,
+            template_defaults=defaults,
         )
 
     def driver_of(self, device: Key) -> str:
@@ -161,7 +178,16 @@ class Entries:
             view.read_only, view.line = str(error), error.line
         if len(path) == _DEVICE_DEPTH and path[0] in WITH_TAGS and isinstance(node, Mapping):
             view.tag_count = self._tag_count(path, node.items.get("tags"))
-            view.driver = self.driver_of(path[1]) if path[0] == "devices" else None
+            if path[0] == "devices":
+                view.driver = self.driver_of(path[1])
+                view.is_disabled = self._is_disabled(path)
+            else:
+                view.used_by = [
+                    str(name)
+                    for name in workspace.names("devices")
+                    if self._text(("devices", name, "use")) == path[1]
+                ]
+                view.driver = self.driver_of(view.used_by[0]) if view.used_by else None
             node = without(node, "tags")
         if not _is_paged(path):
             view.value = None if node is None else to_python(node)
@@ -169,6 +195,11 @@ class Entries:
         if len(path) >= _TAG_DEPTH and is_tags(path[:3]):
             self._add_origin(view, path, is_written=node is not None)
         return view
+
+    def _is_disabled(self, device: Path) -> bool:
+        owners = device, ("templates", self._text((*device, "use")))
+        nodes = (self._workspace.node_at((*owner, "enabled")) for owner in owners)
+        return next((to_python(node) is False for node in nodes if node is not None), False)
 
     def _tag_count(self, path: Path, tags: Node | None) -> int:
         if isinstance(tags, TagTable) and not self._text((*path, "use")):

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from gateway.config.starter import STARTER_NAME
 from gateway.console.page import FilledPanel, PageRequest
 from gateway.core.accounting import DropReason
 
@@ -111,7 +112,14 @@ def _first_steps(request: PageRequest, status: Mapping[str, Any]) -> list[FirstS
             is_done="recipient" in kinds,
         ),
     ]
-    return [] if all(step.is_done for step in steps) else steps
+    naming = FirstStep(
+        "Name this gateway",
+        "Set its name, site and time zone, so that receivers can tell it from other gateways.",
+        address="connections?add=gateway",
+        icon="settings",
+        is_done=status["gateway"] != STARTER_NAME,
+    )
+    return [] if all(step.is_done for step in steps) else [naming, *steps]
 
 
 def _level(endpoint: Mapping[str, Any]) -> str:

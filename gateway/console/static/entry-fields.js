@@ -3,37 +3,41 @@
 
 import { button } from "./dialogs.js";
 import { element, richText } from "./elements.js";
-import { SEPARATOR, choiceInput, commaInput, freeInput, isMapping, isScalar, isUnset, newId, secretInput, textInput, tickInput, valueText } from "./entry-inputs.js";
+import { groupControl } from "./entry-group.js";
+import { choiceInput, commaInput, freeInput, isMapping, isScalar, isUnset, menuInput, newId, pairInput, secretInput, splitList, stateInput, textInput, tickInput, valueText } from "./entry-inputs.js";
 
 const hasScalars = (shape) => Boolean(shape.types || shape.choices);
 const isOnlyScalar = (shape) => hasScalars(shape) && !shape.items && !shape.values && !shape.variants && !shape.is_free;
 
 const INLINE_SECRETS = {
-  value: "This is written to the YAML file in plain text, although it can contain a secret.",
-  url: "A login or token in this URL is written to the YAML file in plain text.",
-  entries: "A token or key in here is written to the YAML file in plain text.",
+  value: "This is stored in the configuration in plain text, although it can contain a secret.",
+  url: "A login or token in this URL is stored in the configuration in plain text.",
+  entries: "A token or key in here is stored in the configuration in plain text.",
 };
 const URL_WITH_SECRET = /:\/\/[^/\s]*@|:\/\/\S*\?\S/;
 
-/** Returns the ways to write a value of the shape, each as { title, fits(value), build(value, options) }. */
+/** Returns the ways to write a value of the shape, each as { id, title, fits(value), build(value, options) }. */
 function alternatives(shape, { groups }) {
   const ways = [];
   const isInline = shape.items && isOnlyScalar(shape.items);
-  if (isInline) {
-    const isItem = (item) => isScalar(item) && !SEPARATOR.test(item) && !/\n/.test(item);
+  if (isInline && shape.length === 2) {
+    ways.push({ id: "values", title: "Two values", fits: (value) => Array.isArray(value) && value.length === 2 && value.every(isScalar), build: (value, options) => pairInput(shape.items, value, options) });
+  } else if (isInline) {
+    const isItem = (item) => isScalar(item) && splitList(shape.items, String(item)).length === 1 && !/\n/.test(item);
     const hasTicks = !shape.items.types && !shape.types && (shape.choices ?? []).every((choice) => shape.items.choices.includes(choice));
-    ways.push({ title: "values", fits: (value) => [value].flat().every(isItem), build: (value, options) => (hasTicks ? tickInput : commaInput)(shape, value, options) });
+    ways.push({ id: "values", title: "Simple", fits: (value) => [value].flat().every(isItem), build: (value, options) => stateInput(value, options) ?? (hasTicks ? tickInput : commaInput)(shape, value, options) });
   } else if (hasScalars(shape)) {
-    const build = (value, options) => (shape.is_secret ? secretInput(value, options) : (shape.types ? textInput : choiceInput)(shape, value, options));
-    ways.push({ title: "value", fits: isScalar, build });
+    const build = (value, options) => (shape.is_secret ? secretInput(value, options) : (!shape.types ? choiceInput : options.refers || options.choiceLabels ? menuInput : textInput)(shape, value, options));
+    ways.push({ id: "value", title: shape.title ?? "Simple", fits: isScalar, build });
   }
-  if (shape.items) ways.push({ title: "list", isFallback: isInline, fits: Array.isArray, build: (value, options) => rowsControl(shape.items, value, options, false, shape.is_ordered) });
-  if (shape.values) ways.push({ title: "mapping", fits: isMapping, build: (value, options) => rowsControl(shape.values, value, options, true) });
+  if (shape.items) ways.push({ id: "list", title: "List", isFallback: isInline, fits: Array.isArray, build: (value, options) => rowsControl(shape.items, value, options, false, shape.is_ordered) });
+  if (shape.values) ways.push({ id: "mapping", title: "Named values", fits: isMapping, build: (value, options) => rowsControl(shape.values, value, options, true) });
   for (const variant of shape.variants ?? []) {
     const { fields } = groups[variant.group];
     const isAlone = shape.variants.length === 1;
     ways.push({
-      title: variant.title || (isAlone ? "details" : fields.slice(0, 2).map(({ key }) => key).join(", ")),
+      id: isAlone ? "details" : fields.slice(0, 2).map(({ key }) => key).join(", "),
+      title: variant.title || (isAlone ? "Detailed" : fields.slice(0, 2).map(({ label }) => label).join(", ")),
       fits: (value) => isMapping(value) && (isAlone || Object.keys(value).every((key) => fields.some((field) => field.key === key))),
       build: (value, options) => groupControl(fields, value ?? (shape.is_optional && isAlone && !options.fallback && !options.context.isBulk ? initialValues(fields) : value), { ...options, prefix: `${options.name}.`, inherited: isMapping(options.fallback) ? options.fallback : {} }),
       isGroup: true,
@@ -52,24 +56,24 @@ function controlFor(shape, value, options) {
   const current = isUnset(value) ? (isMapping(options.fallback) && ways.find((way) => way.fits(options.fallback))) || ways[0] : ways.find((way) => way.fits(value));
   if (!current || shape.is_free) return freeInput(value, options);
   if (ways.length > 1) return switchingControl(ways, current, value, options);
-  if (!current.isGroup || options.isRow || options.isAction) return current.build(value, options);
-  return foldingControl(() => current.build(value, options), value, options, shape.is_optional);
+  if (!current.isGroup || !shape.is_optional || options.isRow || options.isAction) return current.build(value, options);
+  return optionalControl(() => current.build(value, options), value, options);
 }
 
 /** A value that can be written in several ways, with a menu to choose one. */
 function switchingControl(ways, first, value, options) {
   const built = new Map();
   const body = element("div");
-  const select = element("select", { name: `${options.name}.as`, "aria-label": `${options.label}: written as` }, ways.map((way) => element("option", { selected: way === first }, way.title)));
+  const select = element("select", { name: `${options.name}.as`, "aria-label": `${options.label}: kind` }, ways.map((way) => element("option", { value: way.id, selected: way === first }, way.title)));
   const node = element("div", { className: "switching" }, body, select);
-  const keys = isMapping(value) ? Object.keys(value).join(", ") : "";
+  const keys = isMapping(value) ? Object.keys(value) : [];
   const warning = element("p", { className: "help replaced", role: "status" });
   const current = () => built.get(ways[select.selectedIndex]);
   const update = () => {
     const way = ways[select.selectedIndex];
     if (!built.has(way)) built.set(way, way.build(way === first ? value : undefined, options));
-    body.replaceChildren(current().node, ...(keys && way !== first ? [warning] : []));
-    warning.textContent = `This replaces all the current settings: ${keys}.`;
+    body.replaceChildren(current().node, ...(keys.length && way !== first ? [warning] : []));
+    warning.textContent = `This replaces all the current settings: ${keys.map((key) => built.get(first).labels?.[key] ?? key).join(", ")}.`;
     node.classList.toggle("nested", Boolean(current().find));
   };
   select.addEventListener("change", update);
@@ -77,14 +81,13 @@ function switchingControl(ways, first, value, options) {
   return { node, read: () => current().read(), find: (path) => current().find?.(path) };
 }
 
-/** A mapping inside another. An optional one has a tick box, because even an empty mapping turns something on. */
-function foldingControl(build, value, { id, name, fallback }, isOptional) {
+/** An optional mapping inside another. It has a tick box, because even an empty mapping turns something on. */
+function optionalControl(build, value, { id, name, fallback }) {
   let inner;
   const node = element("div", { className: "nested" });
   const open = () => inner ?? node.append((inner = build()).node);
-  const isOn = !isUnset(value) || (isOptional && !isUnset(fallback));
+  const isOn = !isUnset(value) || !isUnset(fallback);
   if (isOn) open();
-  if (!isOptional) return { node, frame: "details", open, isOpen: isOn, read: () => (inner ? inner.read() : value), find: (path) => (open(), inner.find(path)) };
   const box = element("input", { id, name, type: "checkbox", checked: isOn });
   node.hidden = !isOn;
   box.addEventListener("change", () => {
@@ -104,8 +107,8 @@ function rowsControl(shape, value, options, hasKeys, isOrdered = false) {
   const list = element("div", { className: "rows" });
   function add(key, item) {
     const name = `${options.name}.${list.children.length}`;
-    const keyInput = hasKeys ? element("input", { name: `${name}.key`, value: key, placeholder: "name", autocomplete: "off", "aria-label": `${options.label}: name` }) : null;
-    const field = fieldFor({ key, label: `${options.label}: value`, shape }, item, { name, context: options.context, isRow: true });
+    const keyInput = hasKeys ? element("input", { name: `${name}.key`, value: key, placeholder: options.columns?.[0] ?? "name", autocomplete: "off", "aria-label": `${options.label}: name` }) : null;
+    const field = fieldFor({ key, label: `${options.label}: value`, shape, columns: hasKeys ? undefined : options.columns }, item, { name, placeholder: hasKeys ? options.columns?.[1] : "", context: options.context, isRow: true });
     const row = { keyInput, field, isNew: item === undefined };
     const remove = button("Remove", () => {
       rows = rows.filter((other) => other !== row);
@@ -149,9 +152,9 @@ function rowsControl(shape, value, options, hasKeys, isOrdered = false) {
 export function fieldFor(field, value, options) {
   const id = newId();
   const fallback = options.fallback ?? field.default;
-  const placeholder = (isMapping(fallback) ? "" : valueText(fallback)) || (field.example ? `e.g. ${field.example}` : "");
+  const placeholder = (isMapping(fallback) ? "" : valueText(fallback)) || (field.example ? `e.g. ${field.example}` : options.placeholder ?? "");
   const onlyChoice = field.is_action && field.shape.choices?.length === 1 ? field.shape.choices[0] : value;
-  const control = controlFor(field.shape, value ?? onlyChoice, { ...options, id, label: field.label, fallback, placeholder, refers: field.refers, isRequired: field.is_required, isAction: field.is_action });
+  const control = controlFor(field.shape, value ?? onlyChoice, { ...options, id, label: field.label, fallback, placeholder, refers: field.refers, choiceLabels: field.choice_labels, columns: field.columns, isRequired: field.is_required, isAction: field.is_action });
   const result = framed(control, { ...field, id, isRow: options.isRow });
   if (field.shape.inline_secret) addPlainTextNote(result.node, id, field.shape.inline_secret);
   return result;
@@ -170,15 +173,15 @@ function addPlainTextNote(node, id, kind) {
 }
 
 /** Adds the label, the help and the place for errors to a control whose input has `id`. */
-export function framed(control, { id, label, help = "", is_required: isRequired, isRow }) {
+export function framed(control, { id, label, help = "", is_required: isRequired, is_lifted: isLifted, isRow }) {
   const text = control.hasOwnHelp ? "" : [help, !isRow && control.remark].filter(Boolean).join(" ");
   const helpNode = text ? element("p", { className: "help", id: `${id}-help` }, richText(text)) : null;
   const error = element("p", { className: "error", id: `${id}-error` });
   const title = [label, isRequired ? element("span", { className: "optional" }, "required") : null];
   const className = isRow ? "visually-hidden" : null;
   let node;
-  if (control.frame === "details") {
-    node = element("details", { className: "field full", open: control.isOpen, ontoggle: () => control.open() }, element("summary", {}, label), helpNode, error, control.node);
+  if (isLifted && control.folds) {
+    node = element("div", { className: "field lifted" }, control.node, error);
   } else if (control.frame === "check") {
     node = element("div", { className: "field full" }, element("label", { className: "check" }, control.box, label), helpNode, error, control.node);
   } else if (control.frame === "group") {
@@ -199,54 +202,4 @@ export function framed(control, { id, label, help = "", is_required: isRequired,
     },
   };
   return self;
-}
-
-/** A mapping with known keys: the common and the written ones first, the others under "Advanced". Unknown keys are kept. */
-export function groupControl(fields, value, { prefix, context, inherited = {} }) {
-  const original = value ?? {};
-  const shown = fields.filter((field) => !field.is_hidden);
-  const built = new Map();
-  const isFirst = (field) => field.is_common || field.is_required || Object.hasOwn(original, field.key);
-  const build = (field) => built.set(field.key, fieldFor(field, original[field.key], { name: prefix + field.key, context, fallback: inherited[field.key] })).get(field.key).node;
-  const others = shown.filter((field) => !isFirst(field));
-  const more = element("div", { className: "fields" });
-  const openAdvanced = () => {
-    if (!more.children.length) more.append(...others.map(build));
-    update();
-  };
-  const advanced = others.length ? element("details", { className: "advanced", ontoggle: openAdvanced }, element("summary", {}, "Advanced"), more) : null;
-  const actions = shown.filter((field) => field.is_action);
-  const menu = actions.length ? element("select", { id: newId(), name: `${prefix}action` },
-    actions.map(({ key, label }) => element("option", { value: key, selected: Object.hasOwn(original, key) }, label))) : null;
-  const firstAction = menu?.value;
-  const menuNode = menu && framed({ node: menu }, { id: menu.id, label: "Action" }).node;
-  const node = element("div", {}, element("div", { className: "fields" }, menuNode, shown.filter(isFirst).map(build)), advanced);
-  const readKey = (key) => (built.has(key) ? built.get(key).read() : original[key]);
-
-  function applies({ key, is_action: isAction, shown_if: [other, ...values] = [] }) {
-    if (isAction) return key === menu.value || (menu.value === firstAction && Object.hasOwn(original, key));
-    if (!other) return true;
-    const selected = readKey(other);
-    if (Object.hasOwn(original, key) && selected === original[other]) return true; // never drop what the file has
-    return values.includes(String(selected ?? inherited[other] ?? fields.find((field) => field.key === other)?.default));
-  }
-  function update() {
-    for (const field of shown) if (built.has(field.key)) built.get(field.key).node.hidden = !applies(field);
-  }
-  function read() {
-    const result = { ...original };
-    for (const field of shown) {
-      const current = applies(field) ? readKey(field.key) : undefined;
-      if (current === undefined) delete result[field.key];
-      else result[field.key] = current;
-    }
-    return Object.keys(result).length || (isMapping(value) && !Object.keys(value).length) ? result : undefined;
-  }
-  function find([key, ...rest]) {
-    if (others.some((field) => field.key === key)) openAdvanced();
-    return built.has(key) && !built.get(key).node.hidden ? built.get(key).find(rest) : null;
-  }
-  node.addEventListener("input", update);
-  update();
-  return { node, frame: "group", read, readKey, find };
 }

@@ -4,28 +4,22 @@ import { editorUrl } from "./configuration-review.js";
 import { ask, button, openDialog, useStyles } from "./dialogs.js";
 import { edit } from "./draft.js";
 import { element, richText } from "./elements.js";
+import { faultElsewhere, faultText, sentence } from "./entry-faults.js";
 import { planEdit, planNew } from "./entry-plans.js";
 import { removeEntry } from "./entry-removal.js";
 import { loadForms } from "./entry-schema.js";
 import { connectionTest } from "./entry-test.js";
 import { toJson } from "./json.js";
 
-const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()) + (/[.?!]$/.test(text) ? "" : "."); // a file name keeps its case
-const editorLink = (place) => element("a", { href: editorUrl(place) }, place.file ? `Open ${place.file} in the editor` : "Open the editor");
+const editorLink = (place) => element("a", { href: editorUrl(place) }, "Open the editor");
 const notice = (level, text, place) => element("p", { className: `notice ${level}` }, richText(sentence(text)), " ", place ? editorLink(place) : null);
-
-function faultText({ found, expected, text, path }, isAtField) {
-  if (isAtField && found === `no '${path.at(-1)}'`) return "This is required.";
-  if (!found) return sentence(text.replace(/^[^:\s]+:\d+: /, ""));
-  return sentence(`found ${found}, expected ${expected}`);
-}
 
 class EntryForm {
   constructor(dialog, { forms, secrets }, plan) {
     Object.assign(this, { dialog, forms, secrets, plan, isEdited: false, isBusy: false, savedPath: null });
     this.failures = element("div", { role: "alert", className: "failures" });
     this.test = plan.hasTest ? connectionTest((...args) => this.attempt(...args), (keys) => this.askAgain(keys)) : null;
-    const save = element("button", { className: "main", disabled: Boolean(plan.readOnly) }, "Save to draft");
+    const save = element("button", { className: "main", disabled: Boolean(plan.readOnly) }, plan.saveLabel ?? "Save to draft");
     const remove = plan.removal && !plan.readOnly ? button("Remove …", () => this.remove(remove), "quiet danger") : null;
     this.node = element("form", { noValidate: true },
       plan.about ? element("p", { className: "hint" }, plan.about) : null,
@@ -39,7 +33,10 @@ class EntryForm {
     });
     this.node.addEventListener("submit", (event) => {
       event.preventDefault();
-      this.attempt(save, (request) => this.save(request));
+      this.attempt(save, async (request) => {
+        const operations = plan.beforeSave ? await plan.beforeSave(request, save) : request.operations;
+        if (operations) await this.save({ ...request, operations });
+      });
     });
     dialog.addEventListener("cancel", async (event) => {
       if (!this.isEdited || !event.cancelable) return;
@@ -100,7 +97,7 @@ class EntryForm {
     for (const fault of faults) {
       const targets = this.plan.parts().map((part) => part.find(fault)).filter(Boolean);
       const target = targets.find((candidate) => !candidate.operations) ?? targets.at(-1); // a field is more precise than a part
-      const message = target ? faultText(fault, !target.operations) : fault.text;
+      const message = target ? faultText(fault, target.labels, !target.operations) : faultElsewhere(fault, this.forms.collections);
       if (shown.has(message) && this.plan.operations) continue;
       shown.add(message);
       if (target) target.showError(message);
@@ -146,7 +143,8 @@ export async function openForm(request, plan = request.kind ? planNew : planEdit
 
 /** Opens a form, and announces a saved entry with the event `entry-saved` on the body. */
 async function openAndAnnounce(request) {
-  const path = await openForm(request);
+  const choice = request.kind === "device" && !request.preset ? await (await import("./device-catalogue.js")).chooseDeviceType() : request;
+  const path = choice && await openForm({ ...request, preset: choice.preset }, choice.plan);
   if (path) document.body.dispatchEvent(new CustomEvent("entry-saved", { detail: { ...request, savedPath: path } }));
 }
 

@@ -6,7 +6,10 @@ import { element } from "./elements.js";
 import { parseJson, parseNumber, toJson } from "./json.js";
 
 const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?$/;
-export const SEPARATOR = /,(?![^(]*\))/; // a comma, except in parentheses, as in the DICOM tag (0010,0020)
+const SEPARATOR = /,(?![^(]*\))/; // a comma, except in parentheses, as in the DICOM tag (0010,0020)
+const NUMBER_SEPARATOR = /(?<!\d),|,(?!\d)/; // a comma between digits may be a decimal comma
+const DECIMAL_COMMA = /^\s*[-+]?\d+,\d+\s*$/;
+const OTHER = "\u2026";
 const SECRET_BYTES_MAX = 100_000;
 let ids = 0;
 
@@ -21,7 +24,7 @@ export function valueText(value) {
   return isUnset(value) ? "" : isMapping(value) ? toJson(value) : String(value);
 }
 
-const choiceText = (choice) => (choice === true ? "yes" : choice === false ? "no" : String(choice));
+const choiceText = (choice, labels = {}) => (Object.hasOwn(labels, choice) ? labels[choice] : choice === true ? "yes" : choice === false ? "no" : String(choice));
 
 /** Converts typed text to a value of the shape. Text that fits no type is kept, and the gateway reports it. */
 export function parseText({ types = [], choices = [] }, typed) {
@@ -34,6 +37,12 @@ export function parseText({ types = [], choices = [] }, typed) {
   if (types.includes("string")) return text; // a leading zero matters in an address such as 00001
   if (/^(0x[\da-f]+|\d+)$/i.test(text)) return parseNumber(BigInt(text).toString());
   return /^[+-]?\d*\.?\d+$/.test(text) ? Number(text) : text;
+}
+
+/** Splits the text of a list at its commas. A decimal comma stays in its item, so that the gateway reports it. */
+export function splitList({ types = [] }, text) {
+  if (types.includes("integer") || types.includes("number")) return text.split(NUMBER_SEPARATOR);
+  return text.split(/,\s(?![^(]*\))/).flatMap((part) => (DECIMAL_COMMA.test(part) ? [part] : part.split(SEPARATOR)));
 }
 
 function tracked(input, original, parse, node = input) {
@@ -65,25 +74,69 @@ export function textInput(shape, value, options) {
   return tracked(input, value, parse, withSuggestions(input, shape.choices ?? [], options));
 }
 
-export function choiceInput({ choices }, value, { id, name, fallback, isRequired }) {
+const emptyText = ({ fallback, isRequired, choiceLabels }) => (!isUnset(fallback) ? `${isScalar(fallback) ? choiceText(fallback, choiceLabels) : "inherited"} (default)` : isRequired ? "Choose …" : "not set");
+
+export function choiceInput({ choices }, value, options) {
   const all = new Map([...choices, ...(isUnset(value) ? [] : [value])].map((choice) => [String(choice), choice]));
-  const empty = !isUnset(fallback) ? `${choiceText(fallback)} (default)` : isRequired ? "Choose …" : "not set";
-  const select = element("select", { id, name }, element("option", { value: "" }, empty),
-    [...all].map(([text, choice]) => element("option", { value: text }, choiceText(choice))));
+  const { id, name, choiceLabels } = options;
+  const select = element("select", { id, name }, element("option", { value: "" }, emptyText(options)),
+    [...all].map(([text, choice]) => element("option", { value: text }, choiceText(choice, choiceLabels))));
   select.value = valueText(value);
   return tracked(select, value, (text) => all.get(text));
+}
+
+/** A menu of the usual values and of the entries to which the key may refer. "Other" takes any text. */
+export function menuInput(shape, value, options) {
+  const { id, name, label, refers, choiceLabels = {}, context } = options;
+  const other = element("option", { value: OTHER }, "Other …");
+  const select = element("select", { id, name }, element("option", { value: "" }, emptyText(options)), other);
+  const input = element("input", { name: `${name}.other`, hidden: true, autocomplete: "off", spellcheck: false, "aria-label": `${label}: other` });
+  const listed = new Set([""]);
+  const add = (texts) => other.before(...texts.map(String).filter((text) => !listed.has(text) && listed.add(text)).map((text) => element("option", { value: text }, choiceText(text, choiceLabels))));
+  const initial = valueText(value);
+  add([...(shape.choices ?? []), ...Object.keys(choiceLabels), initial]);
+  select.value = initial;
+  if (refers) context.namesOf(refers).then(add);
+  select.addEventListener("change", () => { input.hidden = !other.selected; });
+  const read = () => (select.value === initial ? value : parseText(shape, other.selected ? input.value : select.value));
+  return { node: element("div", { className: "menu-input" }, select, input), read };
+}
+
+/** Two scalars, such as the ends of a range. */
+export function pairInput(shape, value, { id, name, label, fallback, columns }) {
+  const ends = (columns ?? ["low", "high"]).map((title, index) => {
+    const input = textBox({ id: index ? newId() : id, name: `${name}.${index}`, placeholder: valueText(fallback?.[index]) || title }, valueText(value?.[index]));
+    input.setAttribute("aria-label", `${label}: ${title}`);
+    return tracked(input, value?.[index], (text) => parseText(shape, text));
+  });
+  function read() {
+    const pair = ends.map((end) => end.read());
+    if (pair.every((end, index) => end === value?.[index])) return value;
+    return pair.every(isUnset) ? undefined : pair.map((end, index) => end ?? fallback?.[index] ?? "");
+  }
+  return { node: element("div", { className: "pair" }, ends[0].node, element("span", { "aria-hidden": "true" }, columns ? "→" : "to"), ends[1].node), read };
+}
+
+/** Returns a control with the states of the tag, or null if the key takes none or they are not known. */
+export function stateInput(value, options) {
+  const { tag } = options.context;
+  if (!tag || !options.refers?.includes("tag state")) return null;
+  if (tag.type === "bool" && !Array.isArray(value)) return choiceInput({ choices: tag.states.length > 1 ? tag.states : [true, false] }, value, { ...options, choiceLabels: { true: "on", false: "off" } });
+  if (!tag.states.length) return null;
+  const ticks = tickInput({ items: { choices: tag.states } }, value, options);
+  return { ...ticks, read: () => (ticks.read()?.length !== 0 ? ticks.read() : isUnset(options.fallback) ? undefined : null) };
 }
 
 /** A list of scalars, separated by commas. If the key also accepts a scalar, a single item is written as one. */
 export function commaInput(shape, value, options) {
   const input = textBox({ ...options, placeholder: options.placeholder || (shape.length ? `${shape.length} values, separated by commas` : "") }, valueText(value));
   const parse = (text) => {
-    const items = text.split(SEPARATOR).map((item) => parseText(shape.items, item)).filter((item) => item !== undefined);
+    const items = splitList(shape.items, text).map((item) => parseText(shape.items, item)).filter((item) => item !== undefined);
     if (items.length > 1) return items;
     const single = parseText(shape, text.replace(/^[\s,]+|[\s,]+$/g, ""));
     return !items.length || shape.types || shape.choices?.includes(single) ? single : items;
   };
-  return { ...tracked(input, value, parse, withSuggestions(input, shape.items.choices ?? [], options)), remark: shape.length ? "" : "Separate several with commas." };
+  return { ...tracked(input, value, parse, withSuggestions(input, shape.items.choices ?? [], options)), remark: shape.length ? "" : "Separate several with a comma and a space." };
 }
 
 /** A list of choices, as tick boxes. */
@@ -137,7 +190,7 @@ export function secretInput(value, { id, name, label, context }) {
   }, "quiet");
   function update() {
     input.placeholder = loaded ? "loaded from a file" : stored ? "unchanged" : "";
-    state.textContent = stored && !loaded && !input.value ? `Stored in ${stored}.` : "Stored as a secret, not in the YAML.";
+    state.textContent = stored && !loaded && !input.value ? `Stored in ${stored}.` : "Stored as a secret.";
     clear.hidden = !stored && !loaded;
   }
   file.addEventListener("change", async () => {

@@ -1,7 +1,8 @@
 // One entry of the configuration within a form: its name, the choice of its kind, and its fields.
 
 import { element } from "./elements.js";
-import { fieldFor, framed, groupControl } from "./entry-fields.js";
+import { fieldFor, framed } from "./entry-fields.js";
+import { groupControl } from "./entry-group.js";
 import { newId } from "./entry-inputs.js";
 import { hasKey, namesOf } from "./entry-schema.js";
 
@@ -21,10 +22,12 @@ export class Part {
    * `entry` is the existing value from `readEntry`. A new one has `parent`, the path of its collection, and `layout`.
    * `choices` are variants, with `id`, `title` and maybe `allowedKeys` and `initial`; `chooser` is { key, label } if the user selects one.
    * `fixed()` returns keys that other parts supply, and `name()` the name if this part has no field for it.
+   * `tag` has the facts of the tag to which the entry belongs. The element `folds` receives the folded groups.
    */
-  constructor(form, { entry = null, parent, layout, shape = null, choices = [], chooser = null, prefix = "", preset = {}, hasName = false, name, fixed = () => ({}), inherited, override = false }) {
-    Object.assign(this, { form, entry, parent, layout, shape, choices, chooser, prefix, fixed, inherited, override });
-    this.context = { isBulk: choices[0]?.group === "bulk", groups: form.forms.groups, secrets: form.secrets, namesOf: (kinds) => namesOf(form.forms, kinds), owner: () => this.path().filter((part) => part !== "").join("-") };
+  constructor(form, { entry = null, parent, layout, shape = null, choices = [], chooser = null, prefix = "", preset = {}, hasName = false, name, fixed = () => ({}), inherited, override = false, tag = null, folds = null }) {
+    Object.assign(this, { form, entry, parent, layout, shape, choices, chooser, prefix, fixed, inherited, override, folds });
+    form.names ??= {};
+    this.context = { tag, isBulk: choices[0]?.group === "bulk", groups: form.forms.groups, secrets: form.secrets, namesOf: (kinds) => (form.names[kinds] ??= namesOf(form.forms, kinds)), owner: () => this.path().filter((part) => part !== "").join("-") };
     const { name: presetName, ...values } = preset;
     this.nameField = hasName ? fieldFor(NAME, entry ? String(entry.path.at(-1)) : presetName, { name: `${prefix}name`, context: this.context }) : null;
     this.name = name ?? (() => this.nameField?.read() ?? "");
@@ -44,25 +47,33 @@ export class Part {
     return this.choices[this.menu?.select.selectedIndex ?? 0];
   }
 
+  get labels() {
+    return this.control.labels;
+  }
+
   build(value) {
     const { choice, context, prefix, inherited } = this;
     if (this.shape) { // a value that need not be a mapping
       this.control = fieldFor({ label: "Value", shape: this.shape, is_required: true }, this.entry?.value, { name: `${prefix}value`, context });
     } else {
       const supplied = { ...choice.fixed, ...this.fixed() };
-      const isOffered = ({ key }) => !(key in supplied) && (!choice.allowedKeys || choice.allowedKeys.includes(key) || Object.hasOwn(this.entry?.value ?? {}, key));
+      const isOffered = ({ key, is_override: isOverride }) => !(key in supplied) && (this.entry || !isOverride) && (!choice.allowedKeys || choice.allowedKeys.includes(key) || Object.hasOwn(this.entry?.value ?? {}, key));
       this.fields = context.groups[choice.group].fields.filter(isOffered);
       const initial = this.entry?.exists ? [] : this.fields.filter((field) => field.initial !== undefined).map((field) => [field.key, choice.initial?.[field.key] ?? field.initial]);
       this.initial = Object.fromEntries(initial);
       this.control = groupControl(this.fields, { ...this.initial, ...value }, { prefix, context, inherited: inherited ?? {} });
     }
     this.body.replaceChildren(this.control.node);
+    this.folds?.replaceChildren(this.control.folds);
   }
 
   /** Shows the fields of the current choice. Typed values are kept where the new choice has the same field. */
   rebuild() {
     const { choice, fields, form: { forms } } = this;
-    const shapeOf = (list, key) => JSON.stringify(list.find((field) => field.key === key)?.shape.choices);
+    const shapeOf = (list, key) => {
+      const field = list.find((candidate) => candidate.key === key);
+      return JSON.stringify(field?.is_lifted ? field.shape : field?.shape.choices);
+    };
     const isKept = ([key]) => (this.entry?.exists || (hasKey(forms, choice, key) && shapeOf(fields, key) === shapeOf(forms.groups[choice.group].fields, key)
       && (!choice.allowedKeys || choice.allowedKeys.includes(key))));
     const isTyped = ([key, value]) => value !== this.initial?.[key];

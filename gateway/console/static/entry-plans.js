@@ -9,6 +9,7 @@ const CALCULATED = "calculated";
 
 const section = (title, ...content) => element("section", { className: "part" }, element("h3", {}, title), ...content);
 const collectionOf = (forms, kind) => forms.collections.find((collection) => collection.kind === kind);
+const tagDefaults = (device) => ({ ...device.template_defaults, ...device.value.defaults });
 const isMappingOnly = (shape) => shape.variants && !shape.types && !shape.choices;
 
 /** Returns the choices and the chooser for the entries of a collection. */
@@ -54,9 +55,19 @@ async function companionOf(form, collection, main) {
   return { node: section(element("label", { className: "check" }, box, `Add a ${other.noun}`), about, part.node), parts: () => (box.checked ? [part] : []) };
 }
 
+/** Returns { node, parts() } to name a new gateway together with its first uplink, where the name starts to matter. */
+async function gatewayNaming(form) {
+  const [entry, uplinks] = await Promise.all([readEntry(["gateway"]), readEntry(["uplinks"])]);
+  if (entry.read_only || uplinks.total || entry.value?.name !== form.forms.starter_name) return null;
+  const part = new Part(form, { entry, prefix: "gateway.", choices: [{ ...form.forms.sections.gateway.variants[0], allowedKeys: ["name", "site", "time_zone"] }] });
+  const about = element("p", { className: "hint" }, `Every new gateway is called ${entry.value.name}. Give this one its own name.`);
+  return { node: section("This gateway", about, part.node), parts: () => (JSON.stringify(part.value()) === JSON.stringify(entry.value) ? [] : [part]) };
+}
+
 async function withCompanion(form, collection, main, plan) {
   const companion = collection && await companionOf(form, collection, main);
-  return { main, hasTest: collection?.has_test, nodes: [main.node, companion?.node], parts: () => [main, ...(companion?.parts() ?? [])], ...plan };
+  const others = [collection?.kind === "uplink" && !main.entry && await gatewayNaming(form), companion].filter(Boolean);
+  return { main, hasTest: collection?.has_test, nodes: [main.node, ...others.map(({ node }) => node)], parts: () => [main, ...others.flatMap((other) => other.parts())], ...plan };
 }
 
 /** A new device, with a new or an existing link. A device without a link starts with a calculated tag. */
@@ -77,17 +88,21 @@ async function newDevice(form, collection, preset) {
   const { link: presetLink, ...values } = preset;
   let main = null;
   const fixed = () => ({ link: main?.choice.driver && (linkMenu.read() || newLinkName()) });
-  main = new Part(form, { parent: collection.path, layout: "named", hasName: true, choices, chooser: { key: "driver", label: "Protocol" }, preset: values, fixed });
+  main = new Part(form, { parent: collection.path, layout: "named", hasName: true, choices, chooser: { key: "driver", label: "Protocol" }, preset: values, fixed, folds: element("div") });
   const { driver: _, ...settings } = values;
   delete settings.name;
   main.build(settings);
-  const link = new Part(form, { parent: ["links"], layout: "named", prefix: "link.", name: newLinkName, choices: [linkVariant(main.choice.driver ?? choices[0].driver)] });
+  const link = new Part(form, { parent: ["links"], layout: "named", prefix: "link.", name: newLinkName, folds: element("div"), choices: [linkVariant(main.choice.driver ?? choices[0].driver)] });
   const tagChoices = forms.groups[choices.at(-1).group].fields.find(({ key }) => key === "tags").shape.values.variants;
   const tag = new Part(form, { layout: "named", prefix: "tag.", hasName: true, choices: tagChoices });
   tag.path = () => [...main.path(), "tags", tag.name()];
   const linkSection = section("Connection", element("div", { className: "fields" }, linkMenu.node), link.node);
   const tagSection = section("First tag", tag.node);
-  const useLink = () => { link.node.hidden = linkMenu.read() !== NEW_LINK; };
+  const linkFolds = section("More connection settings", link.folds);
+  function useLink() {
+    link.node.hidden = linkMenu.read() !== NEW_LINK;
+    linkFolds.hidden = link.node.hidden || !main.choice.driver;
+  }
   function useDriver() {
     const { driver } = main.choice;
     const shared = links.filter((entry) => driver && entry.value?.driver === driver).map(({ key }) => [String(key), String(key)]);
@@ -103,7 +118,7 @@ async function newDevice(form, collection, preset) {
   if (presetLink) linkMenu.select.value = presetLink;
   useLink();
   const parts = () => [main, ...(!main.choice.driver ? [tag] : link.node.hidden ? [] : [link])];
-  return { main, parts, hasTest: true, nodes: [main.head, linkSection, section("Device", main.error, main.body), tagSection] };
+  return { main, parts, hasTest: true, nodes: [main.head, linkSection, section("Device", main.error, main.body), tagSection, linkFolds, section("More device settings", main.folds)] };
 }
 
 const tagChoices = ({ variants }) => ({ choices: variants.map((variant, index) => ({ ...variant, id: String(index) })), chooser: variants.length > 1 ? { key: "source", label: "Value" } : null });
@@ -113,7 +128,7 @@ export async function planNew(form, { kind, path, preset = {} }) {
   const { forms } = form;
   if (kind === "tag") {
     const [{ shape, device }, entry] = await Promise.all([describe(forms, path), readEntry(path)]);
-    const main = new Part(form, { parent: path, layout: "named", hasName: true, preset, inherited: device.value.defaults, ...tagChoices(shape.values) });
+    const main = new Part(form, { parent: path, layout: "named", hasName: true, preset, inherited: tagDefaults(device), ...tagChoices(shape.values) });
     return withCompanion(form, null, main, { title: `Add a tag to ${path[1]}`, readOnly: entry.read_only && entry });
   }
   const collection = collectionOf(forms, kind);
@@ -145,9 +160,9 @@ export async function planEdit(form, { path, preset = {} }) {
   if (isMappingOnly(shape) && !variant) throw Object.assign(new Error("no installed plug-in has a form for this entry"), { place: entry });
   const override = Boolean(tag?.inherited) && !device.read_only;
   const hasName = !override && (isTag || collection?.layout === "named");
-  const inherited = { ...(isTag ? device.value.defaults : {}), ...entry.inherited };
+  const inherited = { ...(isTag ? tagDefaults(device) : { defaults: entry.template_defaults }), ...entry.inherited };
   const exists = entry.value !== null || (entry.exists && hasName);
-  const main = new Part(form, { entry: { ...entry, exists }, hasName, preset, inherited, override, ...content });
+  const main = new Part(form, { entry: { ...entry, exists }, hasName, preset, inherited, override, tag: isTag ? null : tag?.tag, ...content });
   const noun = isTag ? "tag" : collection?.noun ?? label.toLowerCase();
   const subject = tag ? `${isTag ? "" : " of"} ${path[1]}/${path[3]}` : collection?.layout === "named" ? ` ${path.at(-1)}` : "";
   return withCompanion(form, collection, main, {
@@ -155,6 +170,6 @@ export async function planEdit(form, { path, preset = {} }) {
     about: content.chooser || tag ? "" : variant?.title || collection?.about,
     readOnly: !override && entry.read_only && entry,
     notice: override && { text: `This tag comes from the template or map ${device.value.use}. What you enter here applies only to ${path[1]}.`, place: tag },
-    removal: (exists || (isTag && override)) && { entry, noun: `${noun}${subject}`, collection, override },
+    removal: collection?.kind !== "gateway" && (exists || (isTag && override)) && { entry, noun: `${noun}${subject}`, collection, override },
   });
 }

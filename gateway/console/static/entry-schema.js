@@ -21,7 +21,8 @@ export const readEntry = (path, { limit = 0, q = "" } = {}) => api("GET", `confi
 
 export const readChildren = async (path, q = "") => (await readEntry(path, { limit: NAMES_MAX, q })).entries;
 export const startsWith = (path, start) => start.every((part, index) => String(part) === String(path[index]));
-export const isTagPath = (path) => path.length >= 4 && path[0] === "devices" && path[2] === "tags";
+const hasTags = (path) => ["devices", "templates"].includes(path[0]);
+export const isTagPath = (path) => path.length >= 4 && hasTags(path) && path[2] === "tags";
 export const hasKey = (forms, variant, key) => forms.groups[variant.group].fields.some((field) => field.key === key);
 
 /** Returns the variant that a mapping follows, if any. `driver` is that of the device to which it belongs. */
@@ -34,11 +35,11 @@ export function variantOf(forms, variants, value, driver) {
   return variants.filter((variant) => selectors(variant).every(([key, fixed]) => keys[key] === fixed)).sort((a, b) => selectors(b).length - selectors(a).length)[0];
 }
 
-/** Returns { shape, label, device } for a path. `device` is the entry of the device that contains it. */
+/** Returns { shape, label, device } for a path. `device` is the entry of the device or template that contains it. */
 export async function describe(forms, path) {
-  const device = path[0] === "devices" && path.length > 1 ? await readEntry(path.slice(0, 2)) : null;
-  if (device && !device.exists) throw new Error(`the device ${path[1]} is not in your draft`);
-  let shape = forms.sections[path[0]];
+  const device = hasTags(path) && path.length > 1 ? await readEntry(path.slice(0, 2)) : null;
+  if (device && !device.exists) throw new Error(`the ${path[0].slice(0, -1)} ${path[1]} is not in your draft`);
+  let shape = forms.sections[device ? "devices" : path[0]];
   let label = path[0];
   for (let depth = 1; shape && depth < path.length; depth += 1) {
     if (!shape.variants) {
@@ -70,6 +71,10 @@ export async function entriesOf(forms, kind) {
 /** Returns the names of the entries of some collections, templates or maps. */
 export async function namesOf(forms, kinds) {
   const names = async (kind) => {
+    if (kind === "time zone") { // the browser's zone comes first
+      const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+      return [...forms.time_zones.filter((zone) => zone === timeZone), ...forms.time_zones];
+    }
     if (kind.endsWith(" map")) return (await api("GET", "maps")).filter((map) => `${map.kind} map` === kind).map((map) => map.name);
     return (kind === "template" ? await readChildren(["templates"]) : await entriesOf(forms, kind)).map((entry) => entry.key);
   };

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.alarms import AlarmCondition, DeviceAlarm, TagAlarm, absolute_deadband
+from gateway.config.alarms import BOOL_NAMES, AlarmCondition, DeviceAlarm, TagAlarm, absolute_deadband
 from gateway.config.device_tags import filter_tags
 from gateway.config.field_points import FieldPoints
 from gateway.config.model import uid_of
@@ -96,7 +96,10 @@ def compile_alarms(
     planned: list[PlannedLayout] = []
     silences: list[PlannedNoData] = []
     for name, device in watched.items():
-        sources = [Source(layout, None, _stale_after_ns(site, layout)) for layout in layouts_by_device[name]]
+        sources = [
+            Source(layout, None, _stale_after_ns(site, layout), not device.is_enabled)
+            for layout in layouts_by_device[name]
+        ]
         if device.model.alarm is not None and sources:
             silences.append(PlannedNoData(_no_data_spec(name, "", device.model.alarm), tuple(sources)))
         for source in sources:
@@ -159,7 +162,7 @@ def _no_data_alarms_of_tags(device: DeviceSpec, source: Source) -> Iterator[Plan
         tag = alarmed.get(name)
         alarm = None if tag is None else tag.model.alarm
         if tag is not None and alarm is not None and alarm.silent_ns is not None:
-            tag_source = Source(source.layout, column, source.old_after_ns)
+            tag_source = msgspec.structs.replace(source, column=column)
             yield PlannedNoData(_no_data_spec(tag.point.name, tag.model.description, alarm), (tag_source,))
 
 
@@ -242,7 +245,7 @@ def _no_data_spec(source: str, about: str, alarm: DeviceAlarm | TagAlarm) -> Ala
 def _state(tag: TagSpec, when_values: Iterable[AlarmValue]) -> State:
     """Build a state condition, converting `enum` and `flags` names to their numeric values."""
     kind = tag.point.type
-    labels = {text: value for value, text in tag.point.labels}
+    labels = {text: value for value, text in tag.point.labels} or BOOL_NAMES
     flags = {text: 1 << bit for bit, text in tag.point.flags}
     values: list[AlarmValue] = []
     bits = 0

@@ -8,7 +8,7 @@ from urllib.parse import unquote
 
 from pydantic import Field
 
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import BANDWIDTH, FormHints
 from gateway.config.loops import peer_name
 from gateway.config.publish import DEFAULT_FIELDS, Publish
 from gateway.config.web_address import parse_url
@@ -53,6 +53,7 @@ class HttpUplink(PostingModel):
         common=("url", "username", "password_file", "token_file"),
         labels={"token_file": "Bearer token"},
         examples={"url": "https://mes.example/ingest"},
+        groups={BANDWIDTH: ("body",)},
     )
 
     kind: Literal["http"] = Field(description="The kind of the uplink.")

@@ -26,6 +26,7 @@ class InfluxUplink(PostingModel):
         common=("url", "database", "username", "password_file", "org", "bucket", "token_file"),
         labels={"org": "Organization", "token_file": "API token"},
         examples={"url": "http://10.0.0.6:8086", "database": "plant"},
+        groups={"Server and retention": ("server", "retention_policy", "retention")},
     )
 
     kind: Literal["influx"] = Field(description="The kind of the uplink.")

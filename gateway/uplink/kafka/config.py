@@ -9,7 +9,7 @@ from typing import Annotated, ClassVar, Final, Literal
 from pydantic import Field
 
 from gateway.config.certificate_keys import CERTIFICATE_KEYS, pair_problems
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import LOGIN, FormHints
 from gateway.config.publish import DEFAULT_FIELDS, Publish
 from gateway.config.scalars import clip
 from gateway.config.values import FileRef, Host, HostPort, Text
@@ -28,6 +28,8 @@ class KafkaUplink(BatchingModel):
         common=("brokers", "tls", "username", "password_file"),
         labels={"tls": "TLS", "sasl": "SASL mechanism"},
         examples={"brokers": "10.0.0.7:9092"},
+        groups={LOGIN: ("sasl", "client_id")},
+        shown_if={"sasl": ("username",)},
     )
 
     initial_rule = (("topic", "{gateway}.values"),)

@@ -11,7 +11,7 @@ from pydantic import Field, model_validator
 from gateway.client.mqtt.keys import MqttVersion, connection_problems, password_warnings
 from gateway.client.mqtt.url import PORTS
 from gateway.client.mqtt.url import BrokerUrl as BrokerUrl  # noqa: PLC0414 - part of the models
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.loops import peer_name
 from gateway.config.model import Model, defaults
 from gateway.config.models import Uplink
@@ -53,8 +53,18 @@ class BrokerUplink(Uplink):
 
     form_hints: ClassVar[FormHints] = FormHints(
         common=("url", "username", "password_file"),
-        labels={"url": "Broker URL"},
+        labels={
+            "url": "Broker URL",
+            "preset": "Cloud service",
+            "version": "MQTT version",
+            "limits": "Broker limits",
+        },
         examples={"url": "mqtt://10.0.0.2:1883"},
+        groups={"Broker and session": ("preset", "version", "client_id"), SECURITY: ("sas_key_file",)},
+        help={
+            "url": "`mqtt://HOST`, or `mqtts://HOST` with TLS. For WebSockets, use `ws://` or `wss://`.",
+            "username": "",
+        },
     )
 
     url_schemes = tuple(PORTS)
@@ -308,7 +318,14 @@ class HomeAssistant(Model):
 class MqttUplink(BrokerUplink):
     """A connection to an MQTT broker."""
 
-    form_hints: ClassVar[FormHints] = FormHints(title="MQTT")
+    form_hints: ClassVar[FormHints] = FormHints(
+        title="MQTT",
+        groups={
+            "Broker and session": ("qos",),
+            "Status and discovery": ("status", "status_every", "home_assistant"),
+        },
+        labels={"qos": "Default QoS", "status": "Status topic", "status_every": "Status interval"},
+    )
 
     takes_documents = True
 

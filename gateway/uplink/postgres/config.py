@@ -22,7 +22,7 @@ class PostgresUplink(BatchingModel):
 
     form_hints: ClassVar[FormHints] = FormHints(
         title="PostgreSQL or TimescaleDB",
-        common=("url", "password_file"),
+        common=("url", "password_file", "schema"),
         labels={"url": "URL", "ca": "CA certificates"},
         examples={"url": "postgresql://gateway@10.0.0.5/plant"},
     )

@@ -9,7 +9,7 @@ from typing import Annotated, ClassVar, Final, Literal
 from pydantic import BeforeValidator, Field
 
 from gateway.client.sparkplug.wire.topics import Address, HostVersion, MessageType, name_error
-from gateway.config.form_hints import FormHints
+from gateway.config.form_hints import NETWORK, FormHints
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
@@ -34,7 +34,15 @@ _UNQUOTED: Final = BeforeValidator(_as_text, json_schema_input_type=float | Host
 class SparkplugUplink(BrokerUplink):
     """A Sparkplug edge node at a broker."""
 
-    form_hints: ClassVar[FormHints] = FormHints(title="Sparkplug B", common=("url", "group", "node"))
+    form_hints: ClassVar[FormHints] = FormHints(
+        title="Sparkplug B",
+        common=("url", "group", "node"),
+        groups={
+            "Host application": ("primary_host", "host_version", "host_silence", "aliases", "echo"),
+            NETWORK: ("more_brokers",),
+        },
+        labels={"node": "Edge node"},
+    )
 
     kind: Literal["sparkplug"] = Field(description="The kind of the uplink.")
     client_id: str | None = Field(

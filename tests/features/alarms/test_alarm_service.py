@@ -356,3 +356,16 @@ def test_default_alarm_text_names_its_source(tmp_path: Path) -> None:
     assert texts["tank/level:high"] == "tank/level above 90 %"
     assert texts["tank/door:state"] == "tank/door is true"
     assert texts["tank:silent"].startswith("tank: no value for ")
+
+
+def test_a_bool_alarm_accepts_the_word_that_pages_show(tmp_path: Path) -> None:
+    site = compile_config(tmp_path, SITE.replace("when: true", 'when: "off"'))
+
+    async def main() -> None:
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
+        rig.scan(door=True)
+        assert not rig.alarms_by_name()
+        rig.scan(door=False)
+        assert list(rig.alarms_by_name()) == ["tank/door:state"]
+
+    run(main())

@@ -88,9 +88,25 @@ class Recipient(Model):
             "webhook": "Webhook URL",
             "priority": "Lowest priority",
             "secret_file": "Signing secret",
+            "after": "Escalate after",
+            "repeat": "Remind every",
+            "mqtt": "Publish to a topic",
         },
         examples={"mail": "shift@plant.example"},
         initial={"priority": "medium"},
+        groups={
+            "Which alarms and when": ("match", "hours", "after", "repeat", "days"),
+            "Webhook": ("token_file", "secret_file", "ca", "headers", "body", "proxy"),
+            "Notify through a broker": ("mqtt",),
+        },
+        help={
+            "mail": "",
+            "match": "Only alarms of these tags, as device/tag. `*` is a wildcard.",
+            "body": "Template of the request: JSON, or plain text. It can contain placeholders.",
+        },
+        shown_if={
+            **dict.fromkeys(("token_file", "secret_file", "ca", "headers", "body", "proxy"), ("webhook",))
+        },
     )
 
     mail: list[Text] = Field([], max_length=50, description="Mail addresses.")

@@ -1,0 +1,41 @@
+// Words the gateway's validation errors for a form: with labels instead of keys, and without YAML or file positions.
+
+const POSITION = /^[^:]*\.(?:ya?ml|jsonc?|toml)(?::\d+)*: /;
+const OTHER_POSITION = / \((?:at |in )?\S+\.ya?ml:\d+(?::\d+)?\)| (?:at|in) \S+\.ya?ml:\d+(?::\d+)?/g;
+const LONG_FORM = /(?:[,;:]? (?:or|such as) |[,:] )\{[^{}]*: [^{}]*\}/g;
+const DECIMAL_COMMA = /^'([-+]?\d+),(\d+)'$/;
+const KEY = /\bno '(\w+)'|'[^']*'|`(\w+)`|(?<![\w/.:{-])([a-z][a-z\d_]*)(?![\w/}-])(: )?/g;
+const BEFORE_KEY = /(?:^|\b(?:no|with|without|both|and|or|than|above|below) )$/;
+
+export const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()) + (/[.?!]$/.test(text) ? "" : "."); // a file name keeps its case
+
+/** Replaces keys with labels. Quoted text is the user's. A plain word counts as a key only where messages put keys. */
+function withLabels(text, labels) {
+  return text.replace(KEY, (match, missing, code, word, colon = "", offset) => {
+    const key = missing ?? code ?? word;
+    if (!Object.hasOwn(labels, key)) return match;
+    const isProse = word && !word.includes("_") && (!BEFORE_KEY.test(text.slice(0, offset)) || /^at (most|least|or) /.test(text.slice(offset)));
+    return isProse ? match : `${missing ? "no " : ""}“${labels[key]}”${colon}`;
+  });
+}
+
+/** Returns the message for a fault. `labels` has the fields next to it, by key. */
+export function faultText({ found, expected = "", text, path = [] }, labels = {}, isAtField = false) {
+  if (isAtField && found === `no '${path.at(-1)}'`) return "This is required.";
+  if (!found) return sentence(text.replace(POSITION, ""));
+  const comma = DECIMAL_COMMA.exec(found);
+  const advice = comma && !expected.includes(`${comma[1]}.${comma[2]}`) ? ` Write ${comma[1]}.${comma[2]}, with a decimal point. Between two values, put a space after the comma.` : "";
+  const plain = (part) => withLabels(part.replace(OTHER_POSITION, "").replace(/(^| )\[([^[\]]*, [^[\]]*)\]/g, "$1$2"), labels);
+  return sentence(`found ${plain(found)}, expected ${plain(expected.replace(LONG_FORM, ""))}`) + advice;
+}
+
+/** Returns the message for a fault in an entry that the form does not show, starting with the name of that entry. */
+export function faultElsewhere(fault, collections) {
+  const { path = [] } = fault;
+  const collection = collections.find((candidate) => candidate.path.every((part, index) => part === path[index]));
+  const name = path[collection?.path.length];
+  let entry = path[0];
+  if (path[2] === "tags" && path.length > 3) entry = `the tag ${path[1]}/${path[3]}`;
+  else if (collection) entry = collection.layout === "single" || name === undefined ? collection.title.toLowerCase() : collection.layout === "list" ? `${collection.noun} ${name + 1}` : `the ${collection.noun} ${name}`;
+  return (entry ? `In ${entry}: ` : "") + faultText(fault);
+}
