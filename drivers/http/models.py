@@ -182,6 +182,7 @@ _WHERE_SCHEMA: Final = {"anyOf": [*_SCALARS, {"type": "array", "items": {"anyOf"
 class HttpDevice(MessageKeys, Device):
     """A device whose values are in the body of a response or a webhook request."""
 
+    address_keys: ClassVar[tuple[str, ...]] = ("path",)
     form_hints: ClassVar[FormHints] = FormHints(common=("path",), examples={"path": "/status.json"})
     where_splits_lists: ClassVar[bool] = True
 

@@ -77,6 +77,7 @@ class Discovery:
         self.patterns = parts.patterns
         self._filters = _pattern_filters(parts)
         self._command_topics: set[str] = set()
+        self._ignored_topics = parts.ignored_topics
         self.availability: Final = LastAvailability()
         # by held message: the `topic` of its device, and the last availability messages when it arrived
         self._context: Final[dict[HeldMessage, tuple[str, dict[str, Delivery]]]] = {}
@@ -102,6 +103,7 @@ class Discovery:
         """Take note of the link's current devices. `release` then processes the messages of new ones."""
         self._known = {plan.topic: plan for plan in parts.devices.values()}
         self._command_topics = {target.topic for target in parts.targets.values()}
+        self._ignored_topics = parts.ignored_topics
         undecided: list[HeldMessage] = []
         if parts.patterns != self.patterns or self._misfit in self._known:
             self.ignored.clear_warning(NO_DEVICE)
@@ -283,6 +285,7 @@ class Discovery:
         return (
             topic in self._known
             or topic in self._rejected
+            or topic in self._ignored_topics
             or any(is_within(excluded, topic) for excluded in plan.model.exclude)
             or self._is_reserved(delivery.topic, topic_filter)
         )

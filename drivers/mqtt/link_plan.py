@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, Self, cast
 
@@ -196,6 +197,7 @@ class LinkPlan:
     """The topics of one link. Implements `ReportingLink`, `AdaptingLink` and `MessageLink`."""
 
     delivers_messages: Final = True
+    ignored_topics: frozenset[str] = frozenset()  # the `topic` of each disabled device
 
     def __init__(
         self,
@@ -223,6 +225,12 @@ class LinkPlan:
         """Return a link for `devices` that keeps the plans and layouts of the unchanged ones."""
         plans = self.devices | self.patterns
         return type(self)(self.link, devices, {}, {name: plans[name] for name in unchanged})
+
+    def ignoring(self, devices: Sequence[DeviceSpec]) -> Self:
+        """Return a link whose patterns do not discover these devices. Implements `IgnoringLink`."""
+        link = copy.copy(self)
+        link.ignored_topics = frozenset(DevicePlan(spec).topic for spec in devices)
+        return link
 
     def reports(self) -> str:
         """Return a summary of the link for `gateway plan`."""

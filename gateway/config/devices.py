@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from gateway.config.device_cache import DeviceCache
 from gateway.config.device_patterns import DevicePatterns
-from gateway.config.device_tags import DeviceTags, TemplateTags, per_template
+from gateway.config.device_tags import DeviceTags, OwnTags, TemplateTags, summary_of
 from gateway.config.device_texts import LazyMapping
 from gateway.config.discovered_tags import DiscoveredTags
 from gateway.config.faults import Collector, ErrorEntry, locate, validate
@@ -28,6 +28,7 @@ from gateway.config.models import Device
 from gateway.config.portable_maps import portable_map
 from gateway.config.repeat import array_fault, expand_tags
 from gateway.config.scalars import choice, did_you_mean, format_value
+from gateway.config.sections import interval_class
 from gateway.config.site import DeviceSpec, ScanClass, TagSpec
 from gateway.config.table_specs import TableSpecs
 from gateway.config.tag import Tag
@@ -67,7 +68,7 @@ class Devices:
         found: DiscoveredTags,
         patterns: DevicePatterns,
     ) -> None:
-        """`attributes` and `time_zone` are those of the site."""
+        """`attributes` and `time_zone` are those of the site. Durations in tags are added to `scans`."""
         self._time_zone = time_zone
         self._site_attributes = attributes
         self._known = known
@@ -76,6 +77,7 @@ class Devices:
         self._kinds = kinds
         self._links = links
         self._scans = scans
+        self._intervals: dict[str, ScanClass] = {}
         self._maps = maps
         self._portable: Final = cache(partial(portable_map, self._maps, kinds))
         self._errors = faults
@@ -124,6 +126,7 @@ class Devices:
             else:
                 self._device(str(name), position, node)
         self._warn_duplicate_units()
+        self._scans.update(sorted(self._intervals.items()))
         for template, node in self._errors.templates.items():
             if template not in self._used:
                 self._errors.warn(
@@ -270,12 +273,17 @@ class Devices:
         if previous is not None and previous.driver == link.driver:
             specs = previous.tags
             self._reused_devices.add(name)
+            intervals = tuple(scan for scan in previous.intervals if scan.name not in self._scans)
+            self._intervals.update((scan.name, scan) for scan in intervals)
         else:
             specs = self._specs_of_table(name, link.driver, node, table)
             if not specs:
                 specs = self._tag_specs(name, link.driver, tags, template)
                 self._has_all_tags &= len(specs) == len(tags.items)
+            specs = OwnTags(specs) if isinstance(specs, dict) else specs
             self._warn_missing_tags(name, position, is_empty=not specs and not tags.items)
+            used = summary_of(specs, scan_names) if self._intervals else ()
+            intervals = tuple(self._intervals[scan] for scan in sorted(used) if scan in self._intervals)
         if model is None or errors or not link.is_sound:
             return
         if has_file_fields(model_type):
@@ -293,7 +301,8 @@ class Devices:
             found_at=self._discovered.addresses.get(name, frozenset()),
             found_in=self._discovered.files.get(name, ""),
             pattern=self._patterns.origins.get(name, ""),
-            uids=Uids(uid_of(model), per_template(specs, _tag_uids)) or NO_UIDS,
+            uids=Uids(uid_of(model), summary_of(specs, _tag_uids)) or NO_UIDS,
+            intervals=intervals,
         )
 
     def _warn_missing_tags(self, name: str, position: FilePosition, *, is_empty: bool) -> None:
@@ -468,7 +477,10 @@ class Devices:
         if scan is not None and (texts := instead_of_interval(to_python(scan), self._scans)):
             errors = [(scan.place, *texts) if error[0] == scan.place else error for error in errors]
         if model is not None and model.scan and model.scan not in self._scans:
-            errors.append(self._no_scan_class(model.scan, locate(node, ("scan",), position)))
+            if interval := self._intervals.get(model.scan) or interval_class(model.scan):
+                self._intervals[model.scan] = interval
+            else:
+                errors.append(self._no_scan_class(model.scan, locate(node, ("scan",), position)))
         # share identical key sets to save memory: even 100,000 tags have few distinct ones
         if model is not None:
             keys = frozenset(model.model_fields_set)
@@ -500,6 +512,11 @@ class Devices:
                 "this key in a tag, or defaults: {scan: NAME} for all tags",
             )
         return error
+
+
+def scan_names(specs: MappingOf[str, TagSpec]) -> set[str]:
+    """Return the names of the scan classes that these tags use."""
+    return {tag.model.scan for tag in specs.values()}
 
 
 def _tag_uids(specs: MappingOf[str, TagSpec]) -> dict[str, str]:

@@ -73,12 +73,10 @@ def interval_of(value: object) -> str | None:
 
 
 def instead_of_interval(value: object, classes: Iterable[str]) -> tuple[str, str] | None:
-    """Return (found, expected) texts for an interval in place of the name of a scan class, or None."""
+    """Return (found, expected) texts for an invalid interval in place of a scan class, or None."""
     interval = interval_of(value)
     if interval is None:
         return None
-    found = f"no scan class '{value}'" if isinstance(value, str) else format_value(value)
-    return found, (
-        f"the name of a scan class ({format_choices(classes)}); to add one, write scan: {{NAME: {interval}}} "
-        "at the top level, and scan: NAME here"
-    )
+    example = "500ms" if interval == value else interval
+    expected = f"a duration from 10ms to 7d, such as {example}, or a scan class ({format_choices(classes)})"
+    return format_value(value), expected

@@ -161,6 +161,11 @@ class Link(Model):
         """Return whether the peer may end the connection because the other gateway of a pair connects."""
         return (self.wire() or "").startswith("tcp ")
 
+    def tcp_peers(self) -> tuple[HostPort, ...]:
+        """Return the addresses of which the link needs one, for a standby to test; none if unknown."""
+        host = getattr(self, "host", None)
+        return (host,) if isinstance(host, HostPort) and (self.wire() or "").startswith("tcp ") else ()
+
     def needed_output(self, devices: Iterable[Device] = ()) -> Output | None:
         """Return None if the link is shared, and otherwise `exclusive_output`."""
         is_shared = self.shared if isinstance(self.shared, bool) else self.is_shareable()
@@ -515,6 +520,14 @@ class Uplink(Model):
 
     kind: str = Field(description="The kind of the uplink.")
     uid: Name | None = Field(None, description=UID_DESCRIPTION)
+
+    def can_be_displaced(self) -> bool:
+        """As `Link.can_be_displaced`."""
+        return False
+
+    def tcp_peers(self) -> tuple[HostPort, ...]:
+        """As `Link.tcp_peers`."""
+        return ()
 
     @property
     def batch_interval_s(self) -> float | None:

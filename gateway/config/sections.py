@@ -75,3 +75,11 @@ def read_scans(root: Mapping, errors: Collector) -> dict[str, ScanClass]:
             scans[str(name)] = ScanClass(name=str(name), every_ns=every_ns, spread=spread)
     scans.setdefault(DEFAULT_SCAN.name, DEFAULT_SCAN)
     return scans
+
+
+def interval_class(name: str) -> ScanClass | None:
+    """Return the scan class that a duration such as `500ms` stands for, or None if it is no valid one."""
+    try:
+        return ScanClass(name=name, every_ns=ScanSection.model_validate({"every": name}).every_ns)
+    except ValueError:
+        return None

@@ -92,6 +92,12 @@ class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
     pattern: str = ""  # for a discovered device, the entry of `Site.device_patterns` that it comes from
     found_at: frozenset[str] = frozenset()  # addresses of all discovered tags, including omitted ones
     uids: Uids = NO_UIDS
+    intervals: tuple[ScanClass, ...] = ()  # the scan classes that its tags define by a duration
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether the gateway communicates with the device."""
+        return not self.model.is_disabled()
 
     def as_read(self) -> DeviceSpec:
         """Return the device with only the tags that its driver reads, excluding virtual tags."""
@@ -304,6 +310,14 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
     def devices_of(self, link: str) -> list[DeviceSpec]:
         """Return the devices and device patterns on a link, with only the tags that its driver reads."""
         return [device.as_read() for device in self._devices_by_link.get(link, ())]
+
+    def enabled_devices_of(self, link: str) -> list[DeviceSpec]:
+        """Return the part of `devices_of` that the link's running driver gets."""
+        return [device.as_read() for device in self._devices_by_link.get(link, ()) if device.is_enabled]
+
+    def disabled_devices_of(self, link: str) -> list[DeviceSpec]:
+        """Return the part of `devices_of` that gets no traffic."""
+        return [device.as_read() for device in self._devices_by_link.get(link, ()) if not device.is_enabled]
 
     @cached_property
     def _devices_by_link(self) -> dict[str, list[DeviceSpec]]:

@@ -13,7 +13,7 @@ from gateway.console.pages.accounts import show_account, show_users
 from gateway.console.pages.browse import show_browse
 from gateway.console.pages.configuration import show_configuration
 from gateway.console.pages.connections import show_connections
-from gateway.console.pages.devices import show_device, show_devices
+from gateway.console.pages.devices import show_device, show_devices, show_templates
 from gateway.console.pages.link import show_link
 from gateway.console.pages.overview import show_overview
 from gateway.console.pages.receivers import show_server, show_uplink
@@ -59,6 +59,7 @@ _PAGES: Final = (
     Page(
         path="/devices", template="devices.html", show=show_devices, menu="Devices", icon="device", order=15
     ),
+    Page(path="/templates", template="templates.html", show=show_templates, role="engineer"),
     Page(path="/devices/{device}", template="device.html", show=show_device),
     Page(
         path="/connections",

@@ -456,6 +456,15 @@ class ScheduledLink(Protocol):
 
 
 @runtime_checkable
+class IgnoringLink(Protocol):
+    """A compiled link that would mistake the input of a disabled device for that of an unknown one."""
+
+    def ignoring(self, devices: Sequence[DeviceSpec]) -> CompiledLink:
+        """Return a link with the same layouts that neither discovers these devices nor warns about them."""
+        ...
+
+
+@runtime_checkable
 class AdaptingDriver(Protocol):
     """The driver of an `AdaptingLink`."""
 

@@ -36,6 +36,8 @@ DISAGREE: Final = 1 << 13  # redundant sensors report different values
 PARTIAL: Final = 1 << 14  # an aggregate's interval is only partly covered by data
 SPAN_START: Final = 1 << 15  # time quality: the timestamp is the start of the value's aggregation interval
 
+DISABLED: Final = BAD | COMM_LOST | BLOCKED  # the quality of a disabled device's tags
+
 REASON_NAMES: Final[dict[int, str]] = {
     COMM_LOST: "comm-lost",
     OUT_OF_RANGE: "out-of-range",

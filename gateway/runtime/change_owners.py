@@ -15,6 +15,7 @@ from gateway.pipeline.delivery.served.consequences import served_consequences
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.bridge_changes import bridge_consequences
 from gateway.pipeline.plan.calculation_changes import calculation_consequences
+from gateway.pipeline.plan.device_changes import device_consequences
 from gateway.pipeline.plan.holds import Holds
 from gateway.pipeline.plan.limit_changes import limit_consequences, stored_value_consequences
 from gateway.pipeline.plan.retained_changes import retained_consequences
@@ -30,6 +31,7 @@ def owners(core: Core, ports: Ports, holds: Holds) -> Iterator[tuple[str, Owner]
     yield "served addresses", partial(served_consequences, core.addresses, core.deliveries)
     yield "served values", served_value_consequences
     yield "bridges", partial(bridge_consequences, holds.bridges)
+    yield "devices", device_consequences
     yield "backlogs", partial(backlog_consequences, core.deliveries)
     yield "history", partial(history_consequences, ports.host(Journal))
     yield "retained topics", retained_consequences

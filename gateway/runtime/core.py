@@ -54,6 +54,7 @@ from gateway.pipeline.flow.staleness import Staleness
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.partial_layouts import message_layouts
 from gateway.runtime.calculated_state import CalculatedState
+from gateway.runtime.disabled_values import DisabledValues
 from gateway.runtime.discarded_values import DiscardedValues
 from gateway.runtime.links import Links
 from gateway.runtime.pulse_store import StoredPulses
@@ -134,6 +135,7 @@ class Core:
         )
         self.hub.offline_reason = self._driver_offline_reason
         self.discarded_values: Final = DiscardedValues(self.hub, site_clock)
+        self.disabled_values: Final = DisabledValues(self.hub, site_clock)
         self.pulses: Final = StoredPulses(AtomicFile(filesystem, state / PULSES), run_in_thread, self.gate)
         self.links.store_pulses_in(self.pulses)
         self.links.find_readings_with(self._find_reading)
@@ -243,6 +245,7 @@ class Core:
         self.links.use(compiled)
         self.hub.set_expressions(compiled.expressions.blocks)
         self.discarded_values.collect(compiled.links.values(), self.hub.image)
+        self.disabled_values.collect(compiled.disabled, site.scans)
         self.hub.supplied = frozenset(compiled.supplied)
         self.hub.connect(streams, Image(layouts))
         self.written.set_site(site)
@@ -283,6 +286,7 @@ class Core:
         self.deliveries.ledger.count_unstored(self._store.unstored_batches)
         self.hub.each_second()
         self.discarded_values.publish()
+        self.disabled_values.publish()
         for device in self.hub.source_times.devices_to_read():
             self.links.read_now(device)
         self.overrides.expire()

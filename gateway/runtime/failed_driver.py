@@ -51,9 +51,17 @@ class FailedDriver:
 class ClosedDriver(FailedDriver):
     """Replaces the driver of an exclusive link while this gateway of a pair must not open it."""
 
+    reason = "only the active gateway opens this link"
+
     def __init__(self, parts: CompiledLink) -> None:
         devices = dict.fromkeys(layout.device for layout in parts.layouts)
-        super().__init__(parts.link.model.peer(), "only the active gateway opens this link", devices)
+        super().__init__(parts.link.model.peer(), self.reason, devices)
+
+
+class DisabledDriver(ClosedDriver):
+    """Replaces the driver of a link whose devices are all disabled."""
+
+    reason = "all its devices are disabled"
 
 
 class FailedServer:

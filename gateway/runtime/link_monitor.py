@@ -207,8 +207,21 @@ class LinkMonitor(Part):
             in_flight_limit=counts.in_flight_limit,
             warning="; ".join(filter(None, (report.warning, clock_warning))),
             counters=dict(report.counters),
-            devices=_devices(report, self._compiled.site.devices, link.driver),
+            devices=(*_devices(report, self._compiled.site.devices, link.driver), *self._disabled(name)),
         )
+
+    def _disabled(self, link: str) -> Iterator[DeviceStatus]:
+        site = self._compiled.site
+        for spec in site.disabled_devices_of(link) if link in self._compiled.disabled_links else ():
+            if spec.name in site.devices:
+                yield DeviceStatus(
+                    name=spec.name,
+                    state="unknown",
+                    reason="disabled",
+                    discovered_by=spec.pattern,
+                    is_waiting=True,
+                    is_disabled=True,
+                )
 
 
 def is_up(report: LinkReport) -> bool:

@@ -45,7 +45,8 @@ from gateway.pipeline.flow.image import stale_after_ns
 from gateway.pipeline.flow.scaled_target import ScaledTarget
 from gateway.pipeline.flow.source_times import TimePolicy
 from gateway.pipeline.plan.compiled import Compiled, Link, fingerprint, has_same_settings
-from gateway.runtime.failed_driver import ClosedDriver, FailedDriver
+from gateway.pipeline.plan.disabled import DEVICE_DISABLED, DisabledLink
+from gateway.runtime.failed_driver import ClosedDriver, DisabledDriver, FailedDriver
 from gateway.runtime.link_monitor import LinkMonitor
 from gateway.runtime.pulse_store import StoredPulses
 
@@ -146,9 +147,7 @@ class Links(LinkMonitor):
 
     def skip_tags(self, device: str, addresses: frozenset[str]) -> None:
         """Tell a device's driver which of its discovered tags will not be added."""
-        spec = self._compiled.site.devices.get(device)
-        link = self._running.get(spec.link) if spec else None
-        driver: object = link.driver if link else None
+        driver: object = self.driver_of(device)
         if isinstance(driver, ValueHoldingDriver):
             driver.skip_tags(device, addresses)
 
@@ -177,7 +176,11 @@ class Links(LinkMonitor):
             return driver
 
         paired = self._paired
-        driver = create(parts) if paired is None else ClosedDriver(parts)
+        driver: LinkDriver
+        if isinstance(parts, DisabledLink):
+            paired, driver = None, DisabledDriver(parts)
+        else:
+            driver = create(parts) if paired is None else ClosedDriver(parts)
         link = self._running[spec.name] = Link(
             spec, fingerprint(self._compiled.site, spec.name), parts, driver
         )
@@ -202,7 +205,7 @@ class Links(LinkMonitor):
             driver: object = parts.make_driver(sink=sink, clock=self._clock)
             if isinstance(driver, InheritingDriver):
                 for link in self._replaced:
-                    if link.spec.driver == spec.driver:
+                    if link.spec.driver == spec.driver and not isinstance(link.parts, DisabledLink):
                         driver.inherit(link.driver)
         # one failing driver must not stop the others; the traceback is logged
         except Exception as error:  # noqa: BLE001
@@ -327,7 +330,7 @@ class Links(LinkMonitor):
         """Return the object that executes a device's commands, or None if its link is not running."""
         link = self._link_of(device)
         if link is None:
-            return None
+            return FailedDriver("", DEVICE_DISABLED) if self._is_disabled(device) else None
         target: CommandTarget = link.driver
         expressions = self._compiled.expressions
         if not (expressions.writes or expressions.conversions):
@@ -341,7 +344,7 @@ class Links(LinkMonitor):
         """
         link = self._link_of(device)
         if link is None:
-            return "its link is not running"
+            return DEVICE_DISABLED if self._is_disabled(device) else "its link is not running"
         may_finish = is_queued and self._clock.monotonic_ns() < self._start_queued_until_ns
         if link.spec.name in self._closing and not may_finish:
             return "a reload is closing its link"
@@ -358,7 +361,7 @@ class Links(LinkMonitor):
         """
         link = self._link_of(device)
         if link is None:
-            return "its link is not running"
+            return DEVICE_DISABLED if self._is_disabled(device) else "its link is not running"
         driver: object = link.driver
         if isinstance(driver, ClosedDriver):
             return driver.offline_reason(device)
@@ -386,7 +389,7 @@ class Links(LinkMonitor):
             self.read_now(device)
 
     def driver_of(self, device: str) -> LinkDriver | None:
-        """Return the driver of a device's link, or None if the link is not running."""
+        """Return the driver of a device's link, or None if it is not running or the device is disabled."""
         link = self._link_of(device)
         return None if link is None else link.driver
 
@@ -410,7 +413,11 @@ class Links(LinkMonitor):
 
     def _link_of(self, device: str) -> Link | None:
         spec = self._compiled.site.devices.get(device)
-        return None if spec is None else self._running.get(spec.link)
+        return None if spec is None or not spec.is_enabled else self._running.get(spec.link)
+
+    def _is_disabled(self, device: str) -> bool:
+        spec = self._compiled.site.devices.get(device)
+        return spec is not None and not spec.is_enabled
 
 
 async def _drain_all(links: Iterable[Link]) -> None:

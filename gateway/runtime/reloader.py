@@ -178,6 +178,7 @@ class Reloader:
             self._core.hub, next(iter(self._services.find(ReportedAlarms, running_only=False)), None)
         )
         self._core.discarded_values.publish()
+        self._core.disabled_values.publish()
         services = await self._services.reload(compiled, has_new_files=has_new_files)
         later = (*sections_needing_restart(self._started_with, site), *services)
         self._restart_state.pending = later = tuple(dict.fromkeys(later))

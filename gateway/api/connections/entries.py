@@ -75,5 +75,5 @@ def _of_link(site: Site, link: LinkSpec) -> Connection:
         name=link.name,
         model=link.model,
         tester=driver_tester(link.driver, link.model),
-        devices=site.devices_of(link.name),
+        devices=site.enabled_devices_of(link.name),
     )

@@ -1,4 +1,4 @@
-"""`/config/entries`, `/config/collections`, `/config/edits` and `/config/changes`: routes for forms."""
+"""Routes for forms below `/config`: `entries`, `collections`, `edits`, `copies` and `changes`."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.config.editable import DEVICES, collections
 from gateway.config.editing.changes import Change, changes_between
+from gateway.config.editing.device_copies import AddressField, Original, Series
 from gateway.config.editing.entries import Entries, EntryPage
 from gateway.config.editing.listings import Listing, list_collection
 from gateway.config.editing.operations import Operation
@@ -54,6 +55,21 @@ class Edits(msgspec.Struct, frozen=True, kw_only=True):
     secrets: dict[str, str] = {}  # values for `credential:NAME`, by name; they take effect with Apply
     dry_run: bool = False  # validate, but do not save
     effect: bool = True  # also report what applying the draft would do, which takes seconds on a large site
+
+
+class CopyRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """A device of the draft, and optionally the value of a `copy` operation."""
+
+    device: Annotated[str, msgspec.Meta(max_length=200)]
+    series: Series | None = None
+
+
+class CopyPreview(msgspec.Struct, frozen=True, kw_only=True):
+    """Suggestions for the first copy of a device, and the copies of the requested series."""
+
+    name: str
+    addresses: list[AddressField]
+    copies: list[Series]
 
 
 class DraftSummary(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,9 +117,18 @@ class EditRoutes:
             path="/config/edits",
             role=Role.ENGINEER,
             handle=with_error_responses(self._edit),
-            summary="Set, add, remove or rename values in your draft. Returns 422 with the errors by path.",
+            summary="Set, add, remove, rename or copy values in your draft. Returns 422 with errors by path.",
             body=Edits,
             gives=Edited,
+        )
+        yield Route(
+            method="POST",
+            path="/config/copies",
+            role=Role.ENGINEER,
+            handle=with_error_responses(self._copies),
+            summary="Preview the names and addresses that copies of a device would get. Nothing is saved.",
+            body=CopyRequest,
+            gives=CopyPreview,
         )
         yield Route(
             method="GET",
@@ -158,6 +183,21 @@ class EditRoutes:
             request.caller, body.operations, body.secrets, is_dry_run=body.dry_run, with_effect=body.effect
         )
         return json_response(edited)
+
+    async def _copies(self, request: Request) -> Response:
+        body = request.json(CopyRequest)
+
+        def build(_draft: OpenDraft, workspace: Workspace) -> Response:
+            values = Entries(workspace, self._editor.drafts.files().texts.placeholder).values
+            original = Original(workspace, values, ("devices", body.device))
+            preview = CopyPreview(
+                name=original.suggested_name(),
+                addresses=list(original.address_fields()),
+                copies=[] if body.series is None else original.expand(body.series),
+            )
+            return json_response(preview)
+
+        return await self._editor.read(request.caller, build)
 
     async def _summary(self, request: Request) -> Response:
         def build(draft: OpenDraft, workspace: Workspace) -> Response:

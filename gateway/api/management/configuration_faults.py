@@ -55,7 +55,7 @@ def blocking_faults(
     A rule may select the tags of a device that has none yet, or lose its last tag: forms need these states.
     """
     known = Counter(_identity(edit.names.new_path(fault.path), fault) for fault in earlier)
-    edited = {_entry_of(path) for path in edit.paths}
+    edited = {_entry_of(path) for path in (*edit.paths, *edit.added)}
     blocking = []
     for fault in faults:
         is_edited = any(fault.path[:depth] in edited for depth in range(1, len(fault.path) + 1))

@@ -1,4 +1,4 @@
-"""The operations set, add, remove and rename on the merged configuration."""
+"""The operations set, add, remove, rename, copy and extract on the merged configuration."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any, ClassVar, Final, Literal
 import msgspec
 
 from gateway.config.discovered_tags import discovers_tags
+from gateway.config.editing.device_operations import DeviceOperations
 from gateway.config.editing.document import (
     Collection,
     Document,
@@ -47,9 +48,9 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_
 
     openapi_name: ClassVar[str] = "EditOperation"
 
-    op: Literal["set", "add", "remove", "rename"]
+    op: Literal["set", "add", "remove", "rename", "copy", "extract"]
     path: tuple[str | int, ...]
-    value: Any = None  # for rename, the new name
+    value: Any = None  # for rename and extract, the new name; for copy, a `Series`
     version: str = ""  # if given, the version of the value when it was read
     override: bool = False  # allow changing a template's tag for this device
     merge: bool = False  # for `set` on a tag: change only the settings in `value`, and keep the others
@@ -65,6 +66,7 @@ class EditResult(msgspec.Struct, frozen=True, kw_only=True):
     files: dict[str, bytes]  # the new content of the changed files
     paths: list[Path]  # for each operation, the path of its value afterwards
     names: NameChanges
+    added: tuple[Path, ...] = ()  # the entries that `copy` and `extract` have created
 
 
 def apply_operations(
@@ -103,7 +105,7 @@ def apply_operations(
     files = workspace.edited_files()
     if files and has_address_patterns(workspace):
         files |= keep_addresses(saved(), workspace.with_files(files))
-    return EditResult(files=files, paths=paths, names=names)
+    return EditResult(files=files, paths=paths, names=names, added=tuple(editor.devices.added))
 
 
 def _has_tags(path: Path) -> bool:
@@ -114,6 +116,7 @@ class _Editor:
     def __init__(self, workspace: Workspace, values: FormValues) -> None:
         self._workspace: Final = workspace
         self._values: Final = values
+        self.devices: Final = DeviceOperations(workspace, values)
         self._moved: Final[dict[int, tuple[Path, Entry]]] = {}  # renamed or removed, by the entry's id
         self._named: Final[set[Path]] = set()  # the names that operations gave to entries
         self._arrays: Final[dict[int, list[Key]]] = {}  # by the id of a `tags` collection
@@ -129,6 +132,9 @@ class _Editor:
         entry = chain[-1] if len(chain) == len(local) else None
         try:
             self._check(operation, document, chain, entry)
+            if operation.op in {"copy", "extract"}:
+                run = self.devices.copy if operation.op == "copy" else self.devices.extract
+                return run(path, operation.value)
             if operation.op == "remove":
                 self._remove(operation, document, chain, entry)
             elif operation.op == "rename":
@@ -152,14 +158,14 @@ class _Editor:
         for path, entry in self._moved.values():
             if entry.is_removed or entry.key != entry.first_key:
                 changes.names.setdefault(path, None if entry.is_removed else str(entry.key))
-        changes.reused.update(self._named & changes.names.keys())
+        changes.reused.update({*self._named, *self.devices.added} & changes.names.keys())
         return changes
 
     def _check(
         self, operation: Operation, document: Document, chain: list[Entry], entry: Entry | None
     ) -> None:
         path = operation.path
-        if reason := self._workspace.read_only(document.name):
+        if operation.op != "copy" and (reason := self._workspace.read_only(document.name)):
             raise EditError(reason)
         if operation.merge and not (
             operation.op == "set" and is_tags(path[:-1]) and isinstance(operation.value, dict)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from gateway.config.editing.document import (
     NEW,
@@ -117,6 +117,34 @@ def update_references(workspace: Workspace, changes: NameChanges) -> None:
         words |= {found.decode() for data in contents for found in _DEVICE_WILDCARD.findall(data)}
     for document in list(workspace.documents_with(words)):
         _References(workspace, document, changes, declared, selections).visit(document.root, ())
+
+
+def with_own_references(device: dict[Any, Any], name: str, new_name: str | None) -> dict[Any, Any]:
+    """Return a device's keys for a copy, or for a template if `new_name` is None. Raises `EditError`.
+
+    Expressions that name the device's own tags as `device/tag` then refer to those of the new owner.
+    """
+
+    def rewrite(reference: str, _is_new: bool) -> str:  # noqa: FBT001 - a `Rewrite`
+        owner, _, tag = reference.partition("/")
+        if owner != name:
+            return reference
+        if new_name is None and (_NOT_A_TAG.fullmatch(tag) or tag == "*"):
+            raise EditError(f"an expression uses {reference}, which a template cannot name: change it first")
+        return tag if new_name is None else f"{new_name}/{tag}"
+
+    def convert(value: Any, path: Path) -> Any:
+        if isinstance(value, dict) and (is_tags(path[:-1]) or path[-1] not in _FREE_FORM):
+            return {key: convert(child, (*path, key)) for key, child in value.items()}
+        if isinstance(value, str) and _is_expression(path):
+            return NameChanges().expression(path[:2], rewrite, value, is_new=True)
+        return value
+
+    return {key: convert(value, ("devices", name, key)) for key, value in device.items()}
+
+
+def _is_expression(path: Path) -> bool:
+    return path[0] in WITH_TAGS and (path[-1] in {"expr", "while"} or path[2:] == ("firmware", "when"))
 
 
 def _texts(entry: Entry) -> list[str]:
@@ -330,7 +358,7 @@ class _References:
             return partial(changes.first_part, ("links",))
         if key == "tag" and section in WITH_TAGS and not is_tags(path[:3]):  # such as a watchdog's counter
             return self._name_in((section, path[1], "tags"))
-        if section in WITH_TAGS and (key in {"expr", "while"} or path[2:] == ("firmware", "when")):
+        if _is_expression(path):
             return partial(changes.expression, path[:2], self._single_pattern)
         if section == "bridge" and key in {"from", "to", "quality"}:
             return lambda text, is_new: self._single_pattern(text, is_new) if "/" in text else text

@@ -102,6 +102,10 @@ class FormValues:
 
         return convert(value, path)
 
+    def has_secret(self, path: Path, value: Any) -> bool:
+        """Return whether a value contains an inline secret."""
+        return bool(self._hidden_texts(path, value))
+
     def _hidden_texts(self, path: Path, value: Any) -> dict[Path, str]:
         """Write the value as a file of its own, and return the masked form of each scalar with a secret."""
         parts = [f"# driver: {name}\n" for name in self._drivers]

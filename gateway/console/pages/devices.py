@@ -1,4 +1,4 @@
-"""The Devices page and the page of one device. Engineers see their draft, and others the running site."""
+"""The pages of devices and templates. Engineers see their draft, and others the running site."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
     add: str = ""  # the script opens this form
     part: str = ""  # `state`: a refresh, which needs no tags
 
-    def pages(self, total: int) -> dict[str, Any]:
+    def pages(self, total: int, **kept: str) -> dict[str, Any]:
         """Return the values for the macro `pages`."""
 
         def url(first: int) -> str:
-            fields = {"kind": self.kind, "find": self.find, "from": first}
+            fields = {**kept, "kind": self.kind, "find": self.find, "from": first}
             return "?" + urlencode({name: value for name, value in fields.items() if value})
 
         after = self.first + ROWS_MAX
@@ -49,6 +49,12 @@ class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
             "before": url(max(0, self.first - ROWS_MAX)) if self.first else "",
             "after": url(after) if after < total else "",
         }
+
+
+class TemplateQuery(ListQuery, frozen=True, kw_only=True):
+    """The template to show. Without one, the page lists them all."""
+
+    name: Annotated[str, msgspec.Meta(max_length=200)] = ""
 
 
 async def show_devices(request: PageRequest) -> dict[str, Any]:
@@ -93,6 +99,24 @@ async def show_device(request: PageRequest) -> dict[str, Any]:
         "paging": query.pages(total),
         "edits": edits,
         "is_removed": entry is not None and not edits and not device["discovered_by"],
+        "failure": failure,
+    }
+
+
+async def show_templates(request: PageRequest) -> dict[str, Any]:
+    """Return the values for the list of the draft's device templates, or for one with its tags."""
+    query = request.fields(TemplateQuery)
+    entry = (await _read_draft(request, ["templates", query.name], None))[0] if query.name else None
+    if entry is not None and not entry["exists"]:
+        entry = None
+    page, failure = await _read_draft(
+        request, ["templates", query.name, "tags"] if entry else ["templates"], query
+    )
+    return {
+        "entry": entry,
+        "rows": [{**row, "value": _mapping(row["value"])} for row in page["entries"]] if page else [],
+        "query": query,
+        "paging": query.pages(page["total"] if page else 0, name=query.name),
         "failure": failure,
     }
 
@@ -144,7 +168,9 @@ async def _running_devices(request: PageRequest) -> dict[str, dict[str, Any]]:
         for device in link["devices"]:
             level, state = _STATES[device["state"]]
             reason = device.get("reason")
-            if link["state"] != "up":
+            if device.get("is_disabled"):
+                level, state, reason = "disabled", "disabled", ""
+            elif link["state"] != "up":
                 level = "bad" if link["state"] == "down" else "uncertain"
                 state, reason = f"link {link['state']}", link.get("reason")
             devices[device["name"]] = {
@@ -181,6 +207,7 @@ def _drafted(name: str, entry: Mapping[str, Any], running: Mapping[str, dict[str
         "use": keys.get("use") or "",
         "discovered_by": "",
         "change": entry["state"],
+        "is_disabled": entry["is_disabled"],
         "tag_count": entry["tag_count"] or 0,
         "running_tags": device["tag_count"],
         "state": "not applied yet" if name not in running and entry["state"] == "new" else device["state"],

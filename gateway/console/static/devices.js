@@ -8,7 +8,15 @@ const deviceUrl = (name, rest = "") => new URL(`devices/${encodeURIComponent(nam
 const boxes = () => [...document.querySelectorAll("[name=selected]")];
 const selected = () => boxes().filter((box) => box.checked).map((box) => box.value);
 
+const deviceActions = () => import("./device-actions.js");
+
 const ACTIONS = {
+  duplicate: async () => (await import("./device-copies.js")).duplicate(device),
+  disable: async () => (await deviceActions()).disable(device),
+  enable: async () => (await deviceActions()).enable(device),
+  "save-template": async () => (await deviceActions()).saveAsTemplate(device),
+  "edit-template": async ({ name }) => (await deviceActions()).editTemplate(name),
+  "remove-template": async ({ name }) => (await deviceActions()).removeTemplate(name),
   export: async () => (await import("./tag-files.js")).exportTags(device),
   import: async () => (await import("./tag-files.js")).importTags(device),
   "edit-selected": async () => (await import("./entry-bulk.js")).editTags(device, selected()),
@@ -35,7 +43,7 @@ async function onSaved({ detail: { kind, savedPath } }) {
   }
 }
 
-document.addEventListener("click", ({ target }) => ACTIONS[target.closest("[data-action]")?.dataset.action]?.());
+document.addEventListener("click", ({ target }) => ACTIONS[target.closest("[data-action]")?.dataset.action]?.(target.dataset));
 document.addEventListener("change", showSelection);
 document.body.addEventListener("entry-saved", onSaved);
 openRequestedForm();

@@ -87,7 +87,7 @@ class ConnectionAlarms:
 
 def _is_responding(name: str, site: Site, links: Mapping[str, Component]) -> bool:
     device = site.devices.get(name)
-    if device is None or device.link not in site.links:
+    if device is None or device.link not in site.links or not device.is_enabled:
         return True  # it has no connection any more
     link = links.get(device.link)
     return link is not None and link.state is ComponentState.OK and name not in link.outages

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.point import Layout
-from gateway.core.quality import BAD, COMM_LOST, GOOD, Quality
+from gateway.core.quality import BAD, COMM_LOST, DISABLED, GOOD, Quality
 from gateway.features.alarms.alarm import Alarm, ClockReading, NoData, Reading
 from gateway.features.alarms.register import AlarmRegister
 
@@ -19,6 +19,7 @@ class Source(msgspec.Struct, frozen=True):
     layout: Layout
     column: int | None
     old_after_ns: int | None  # older values do not count; None if values are reported only on change
+    is_disabled: bool = False  # its device is disabled, so no value is expected
 
 
 class LayoutState(msgspec.Struct, frozen=True):
@@ -35,24 +36,43 @@ class NoDataWatch:
         self.alarm: Final = alarm
         self.sources: Final = tuple(sources)
         self.has_data = False  # at the last check
+        self._partner_has_data = not alarm.state.is_active
         check = alarm.spec.check
         assert isinstance(check, NoData)
         self._check: Final = check
         # After a start, a source gets the full timeout, unless its alarm was already active.
         self._last_value_ns = now.monotonic_ns - (check.after_ns if alarm.state.is_active else 0)
 
+    def silent_ns(self, now_ns: int) -> int:
+        """Return the time since the last value."""
+        return now_ns - self._last_value_ns
+
+    def follow(self, silent_ns: int | None, now_ns: int) -> None:
+        """On a standby, adopt the active gateway's time without values. None means that it has values."""
+        self._partner_has_data = silent_ns is None
+        if silent_ns is not None and not self.has_data:
+            self._last_value_ns = now_ns - silent_ns
+
     def check(
-        self, register: AlarmRegister, state_of: Callable[[Layout], LayoutState], now: ClockReading
+        self,
+        register: AlarmRegister,
+        state_of: Callable[[Layout], LayoutState],
+        now: ClockReading,
+        *,
+        is_standby: bool = False,
     ) -> None:
         """Raise or clear the alarm, depending on how long there has been no fresh value."""
         self.has_data = any(
             _has_fresh_value(source, state_of(source.layout), now.monotonic_ns) for source in self.sources
         )
-        if self.has_data:
+        is_disabled = any(source.is_disabled for source in self.sources)
+        if not is_standby:
+            self._partner_has_data = self.has_data  # assumed after a switch, until the partner reports
+        if self.has_data or is_disabled or self._partner_has_data:
             self._last_value_ns = now.monotonic_ns
         is_silent = now.monotonic_ns - self._last_value_ns >= self._check.after_ns
         if is_silent is not self.alarm.state.is_active:
-            reading = Reading(quality=BAD | COMM_LOST if is_silent else GOOD)
+            reading = Reading(quality=BAD | COMM_LOST if is_silent else DISABLED if is_disabled else GOOD)
             register.evaluate(self.alarm, reading, now, holds=is_silent)
 
 

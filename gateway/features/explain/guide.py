@@ -451,7 +451,7 @@ class ValueTracer:
         return [*steps, *explainer.write_steps(parts, configured.device, configured.spec.name, value, data)]
 
     def _parts(self, configured: ConfiguredTag) -> Any:
-        return self._compiled.links[self._compiled.site.devices[configured.device].link]
+        return self._compiled.link_of(configured.device)
 
 
 def parse_hex(text: str) -> bytes:

@@ -53,7 +53,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     kind: TargetKind = TargetKind.SET_POINT
     command_kind: PointKind = PointKind.MEASUREMENT  # the meaning of the values that the target accepts
     conversion: Conversion | None = None
-    problem: str = ""  # why there is no right conversion; nothing is written then
+    problem: str = ""  # why nothing is written: there is no right conversion, or the target is disabled
     takes_uncertain: bool = False
     substitute: Value = None  # written in place of an unusable value; None writes nothing
     quality: Route | None = None  # the route to the `quality` tag

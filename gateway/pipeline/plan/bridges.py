@@ -94,7 +94,7 @@ def route_of(site: Site, links: Mapping[str, CompiledLink], rule: BridgeRule, po
     link = links.get(site.devices[origin.partition("/")[0]].link)
     repeats = model.report.heartbeat_ns > 0 or model.report.on == "scan"
     quality = None
-    if point.quality is not None:
+    if point.quality is not None and site.devices[point.quality.device].is_enabled:
         kind = _target_kind(_tag(site, point.quality.name))
         quality = Route(
             source=point.source,
@@ -107,6 +107,9 @@ def route_of(site: Site, links: Mapping[str, CompiledLink], rule: BridgeRule, po
     if kind is TargetKind.SET_POINT and traits[0].kind in {PointKind.SWITCH, PointKind.DOUBLE}:
         kind = TargetKind.SWITCH  # a register that carries a switching signal
     is_call = kind.is_repeatable and not traits[1].is_repeatable  # such as a method: it keeps no value
+    problem = kind_problem(*traits) if model.expr is None else ""
+    if not site.devices[point.target.device].is_enabled:  # nothing is queued, so enabling replays nothing
+        problem = f"the device {point.target.device} is disabled"
     may_be_telemetry = _tag(site, origin).is_message_field
     events = model.events or ("changes" if may_be_telemetry and not kind.is_repeatable else "every")
     return Route(
@@ -115,7 +118,7 @@ def route_of(site: Site, links: Mapping[str, CompiledLink], rule: BridgeRule, po
         kind=kind,
         command_kind=traits[1].command_kind,
         conversion=state_conversion(*traits) if model.expr is None else None,
-        problem=kind_problem(*traits) if model.expr is None else "",
+        problem=problem,
         takes_uncertain=model.accept == "uncertain",
         substitute=model.substitute,
         quality=quality,

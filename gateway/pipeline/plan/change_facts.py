@@ -17,6 +17,7 @@ from gateway.pipeline.plan.calculation_changes import calculation_facts
 from gateway.pipeline.plan.changed_names import other_names
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.consumers import delivery_facts
+from gateway.pipeline.plan.device_changes import device_facts
 from gateway.pipeline.plan.history_facts import history_facts
 from gateway.pipeline.plan.limit_changes import limit_facts
 from gateway.pipeline.plan.retained_changes import retaining_rules
@@ -60,5 +61,6 @@ def _facts(compiled: Compiled) -> Iterator[msgspec.Struct | None]:
     yield calculation_facts(compiled)
     yield limit_facts(compiled)
     yield bridge_facts(compiled.site)
+    yield device_facts(compiled)
     yield flow_facts(compiled)
     yield without_uid(compiled.site)

@@ -9,12 +9,20 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import msgspec
 
 from gateway.config.bounded_read import digest_of_file
-from gateway.config.device_tags import per_template
+from gateway.config.device_tags import summary_of
+from gateway.config.devices import scan_names
 from gateway.config.load import ConfigErrors
 from gateway.config.packages import PluginError
-from gateway.config.site import LinkSpec, Site, TagSpec
+from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.sources import Sources
-from gateway.core.driver import AdaptingLink, CompiledLink, CompiledServer, LinkDriver, ScheduledLink
+from gateway.core.driver import (
+    AdaptingLink,
+    CompiledLink,
+    CompiledServer,
+    IgnoringLink,
+    LinkDriver,
+    ScheduledLink,
+)
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, TemplatePoints
 from gateway.pipeline.bridges.route import BridgePlan
@@ -27,6 +35,7 @@ from gateway.pipeline.flow.uplink import ChecksLayouts, CompiledUplink
 from gateway.pipeline.flow.virtual_plan import VirtualPlan
 from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.plan.bridges import compile_bridges
+from gateway.pipeline.plan.disabled import DisabledLink, disabled_layouts
 from gateway.pipeline.plan.expressions import Expressions, compile_expressions
 from gateway.pipeline.plan.history_rule import history_copies, history_streams
 from gateway.pipeline.plan.loops import check_loops
@@ -75,7 +84,7 @@ class Compiled(msgspec.Struct):
     """A compiled configuration, validated as far as possible without opening any connection."""
 
     site: Site
-    links: dict[str, CompiledLink]  # client links only
+    links: dict[str, CompiledLink]  # client links only, with their enabled devices
     servers: dict[str, CompiledServer]
     uplinks: dict[str, CompiledUplink]
     expressions: Expressions
@@ -94,6 +103,13 @@ class Compiled(msgspec.Struct):
     plans: Mapping[str, object] = {}  # by feature name
     failures: tuple[Problem, ...] = ()  # features that failed to compile and are omitted from `site`
     adapted: frozenset[str] = frozenset()  # running links whose devices change without a restart
+    disabled_links: Mapping[str, CompiledLink] = {}  # with only their disabled devices; they never run
+    disabled: tuple[Layout, ...] = ()  # the layouts of the disabled devices
+
+    def link_of(self, device: str) -> CompiledLink:
+        """Return the compiled link that has a device, even if the device is disabled."""
+        spec = self.site.devices[device]
+        return (self.links if spec.is_enabled else self.disabled_links)[spec.link]
 
     def plan(self, kind: type[Plan]) -> Plan | None:
         """Return a feature's plan by its type, or None if the site has none."""
@@ -104,6 +120,7 @@ class Compiled(msgspec.Struct):
         """The layouts of all tags: polled, supplied, calculated, windows and resettable counters."""
         return [
             *(layout for parts in self.links.values() for layout in parts.layouts),
+            *self.disabled,
             *self.supplied,
             *self.virtual.layouts,
             *self._window_layouts,
@@ -114,6 +131,7 @@ class Compiled(msgspec.Struct):
     def internal_layouts(self) -> tuple[Layout, ...]:
         """The layouts that belong to no driver, for reuse by the next `compile_site`."""
         return (
+            *self.disabled,
             *self.supplied,
             *self.virtual.layouts,
             *self._window_layouts,
@@ -143,6 +161,11 @@ def compile_site(
     files = _digests(site)  # hash before reading, so that a concurrent change is detected next time
     links: dict[str, CompiledLink] = {}
     adapted: set[str] = set()
+    disabled = {
+        name: _compile_link(site, spec, devices)
+        for name, spec in site.links.items()
+        if (devices := site.disabled_devices_of(name))
+    }
     for name, spec in site.links.items():
         if spec.is_server:
             continue
@@ -152,18 +175,16 @@ def compile_site(
             problems.extend(reused.problems)
             adapted.update(() if reused is before.parts else (name,))
             continue
-        try:
-            parts = load_link_compiler(spec.driver)(spec, site.devices_of(name), site.scans)
-        except PluginError as error:  # stop here: without its layouts, later errors would be noise
-            problem = Problem(
-                (*spec.path, "driver"),
-                f"driver '{spec.driver}': {error}",
-                "a driver that can compile this link",
-            )
-            raise ConfigErrors(site.located([problem])) from error
+        devices = site.enabled_devices_of(name)
+        if name in disabled and not devices:
+            links[name] = DisabledLink(spec)
+            continue
+        parts = _ignoring_disabled(_compile_link(site, spec, devices), site)
         problems.extend(parts.problems)
         links[name] = parts
-    layouts = [layout for parts in links.values() for layout in parts.layouts]
+    problems += [item for parts in disabled.values() for item in parts.problems if item not in problems]
+    unread = tuple(disabled_layouts(disabled.values(), layouts_known))
+    layouts = [*(layout for parts in links.values() for layout in parts.layouts), *unread]
     expressions = compile_expressions(site, layouts)
     problems.extend(expressions.problems)
     supplied = tuple(supplied_layouts(site, layouts_known))
@@ -187,7 +208,7 @@ def compile_site(
         layouts.extend(group.layout for group in windows.groups)
     counter_blocks = tuple(resettable_counter_blocks(site, layouts, layouts_known))
     layouts.extend(block.layout for block in counter_blocks)
-    bridges, bridge_problems = compile_bridges(site, layouts, virtual, links)
+    bridges, bridge_problems = compile_bridges(site, layouts, virtual, links | disabled)
     problems.extend(bridge_problems)
     current_layouts = [with_current_uids(with_current_labels(layout, site), site) for layout in layouts]
     problems.extend(check_rules(site, current_layouts))
@@ -211,7 +232,7 @@ def compile_site(
     if problems or feature_errors:
         raise ConfigErrors([*site.located(problems), *feature_errors])
     links |= limit_source_filters(site, links, virtual, windows)
-    parts_of_links = (*links.values(), *servers.values())
+    parts_of_links = (*links.values(), *disabled.values(), *servers.values())
     plans = planners.plans(
         PlanInput(
             site=site, layouts=layouts, notes=notes, links=parts_of_links, virtual=virtual, windows=windows
@@ -245,7 +266,22 @@ def compile_site(
         plans=plans,
         failures=tuple(planners.failures),
         adapted=frozenset(adapted),
+        disabled_links=disabled,
+        disabled=unread,
     )
+
+
+def _compile_link(site: Site, spec: LinkSpec, devices: Sequence[DeviceSpec]) -> CompiledLink:
+    try:
+        return load_link_compiler(spec.driver)(spec, devices, site.scans)
+    except PluginError as error:  # stop here: without its layouts, later errors would be noise
+        found, expected = f"driver '{spec.driver}': {error}", "a driver that can compile this link"
+        raise ConfigErrors(site.located([Problem((*spec.path, "driver"), found, expected)])) from error
+
+
+def _ignoring_disabled(parts: CompiledLink, site: Site) -> CompiledLink:
+    devices = site.disabled_devices_of(parts.link.name)
+    return parts.ignoring(devices) if devices and isinstance(parts, IgnoringLink) else parts
 
 
 def _grouped_windows(site: Site, previous: Iterable[Layout]) -> Sequence[GroupedWindowTags]:
@@ -276,7 +312,7 @@ def have_same_uplinks(uplinks: Mapping[str, CompiledUplink], other: Mapping[str,
 def fingerprint(site: Site, link: str) -> tuple[object, ...]:
     """Return a link's inputs other than its own section: devices, scan classes and file digests."""
     devices = site.devices_of(link)
-    classes = {scan for device in devices for scan in per_template(device.tags, _scan_classes)}
+    classes = {scan for device in devices for scan in summary_of(device.tags, scan_names)}
     of_devices = {file for device in devices for file in device.model.files()}
     files = tuple(map(digest_of_file, [*site.links[link].model.files(), *sorted(of_devices)]))
     return (tuple(devices), tuple(site.scans[name] for name in sorted(classes)), files)
@@ -285,11 +321,9 @@ def fingerprint(site: Site, link: str) -> tuple[object, ...]:
 def has_same_settings(link: Link, site: Site) -> bool:
     """Return whether a site has a running link with the same section and files, whatever its devices."""
     name = link.spec.name
+    if site.disabled_devices_of(name) and not site.enabled_devices_of(name):
+        return False  # it is closed
     return site.links.get(name) == link.spec and fingerprint(site, name)[2] == link.devices[2]
-
-
-def _scan_classes(specs: Mapping[str, TagSpec]) -> set[str]:
-    return {tag.model.scan for tag in specs.values()}
 
 
 def _is_same(before: tuple[Any, ...], now: tuple[Any, ...]) -> bool:
@@ -306,9 +340,12 @@ def _reuse(link: Link, site: Site, spec: LinkSpec) -> CompiledLink | None:
     before: tuple[Any, ...] = link.devices
     if not isinstance(parts, AdaptingLink) or before[2] != inputs[2]:  # a file has changed
         return None
-    devices = site.devices_of(spec.name)
+    devices = site.enabled_devices_of(spec.name)
+    if not devices and site.disabled_devices_of(spec.name):
+        return None
     adapting = parts.with_scans(site.scans) if isinstance(parts, ScheduledLink) else parts
-    return adapting.with_devices(devices, unchanged_devices(before[0], devices))
+    adapted = adapting.with_devices(devices, unchanged_devices(before[0], devices))
+    return None if adapted is None else _ignoring_disabled(adapted, site)
 
 
 def _digests(site: Site) -> tuple[str, ...]:

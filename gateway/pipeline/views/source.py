@@ -77,6 +77,7 @@ class DeviceStatus(msgspec.Struct, frozen=True, kw_only=True):
     identity: dict[str, str] = {}  # identification reported by the device, if it is requested
     discovered_by: str = ""  # for a discovered device, the entry of `devices` that has the wildcards
     is_waiting: bool = False  # it cannot be asked for values, and its next message is not overdue
+    is_disabled: bool = False  # it has `enabled: false`; its state is then `unknown`
 
 
 class LinkStatus(msgspec.Struct, frozen=True, kw_only=True):

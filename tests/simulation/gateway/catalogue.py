@@ -5,6 +5,7 @@ from __future__ import annotations
 from tests.simulation.gateway.changes import engineer, pumps, receivers
 from tests.simulation.gateway.parts import (
     actuator,
+    bank,
     bridges,
     camera,
     commands,
@@ -53,6 +54,7 @@ PARTS: dict[str, type[Part]] = {
         press.Press,
         senders.Tool,
         senders.Gauge,
+        bank.Bank,
         pumps.Pumps,
         receivers.East,
         receivers.West,

@@ -94,4 +94,5 @@ PROFILES = (
     Profile("outputs", 2, _output_parts, _operate),
     Profile("midnight", 1, _midnight_parts),
     Profile("messages", 0, _message_parts),  # the generator gives it its share
+    Profile("devices", 0, lambda _dice: {"bank": {}}),  # only on request
 )

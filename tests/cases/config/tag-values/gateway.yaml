@@ -15,6 +15,6 @@ devices:
       f: {at: "co:1", range: [0, 1], deadband: 1, scale: 2}
       g: {at: 40001, type: float32, enum: {0: "off"}}
       h: {at: 40001, type: uint16, enum: {"0": "off", 1: no, 2: 3}}
-      i: {at: 40001, type: uint16, scan: 500ms}
+      i: {at: 40001, type: uint16, scan: 5ms}
       j: 40001
       k: {at: 40001, type: uint16, range: [0, .inf]}

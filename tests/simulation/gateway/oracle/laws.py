@@ -9,6 +9,7 @@ from tests.simulation.gateway.oracle import (
     changed_values,
     commands,
     delivery,
+    disabling,
     figures,
     health,
     isolation,
@@ -47,6 +48,7 @@ LAWS = (
     *figures.LAWS,
     *alarms.LAWS,
     *records.LAWS,
+    *disabling.LAWS,
 )
 LAWS_OF_CHANGES = (health.nothing_crashes, *changed_values.LAWS, *changed_state.LAWS)
 

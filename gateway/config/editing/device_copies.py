@@ -1,0 +1,200 @@
+"""Builds the entries that the operations `copy` and `extract` add to a configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated, Any, ClassVar, Final
+
+import msgspec
+
+from gateway.config.editing.document import EditError, Path, as_integer
+from gateway.config.editing.references import with_own_references
+from gateway.config.editing.series import count_up
+from gateway.config.editing.short_forms import Settings
+from gateway.config.editing.uids import fresh_uid
+from gateway.config.editing.values import FormValues
+from gateway.config.editing.workspace import Workspace
+from gateway.config.form_hints import hints_of
+from gateway.config.identities import device_takes_uid, driver_of
+from gateway.config.model import UID
+from gateway.config.scalars import format_value
+from gateway.config.values import NAME_EXPECTED, is_name
+
+# Limit (Console): Copies of devices in one edit.
+# Beyond: 422.
+COPIES_MAX: Final = 1000
+# Limit (Console): Tags that the copies of one edit repeat, not counting those of a template or map.
+# Beyond: 422. Save the device as a template first.
+COPIED_TAGS_MAX: Final = 20_000
+_PEER_KEYS: Final = ("host", "url", "port")
+_INDIVIDUAL_KEYS: Final = ("link", "host", "enabled", "attributes", UID)
+_Addresses = Annotated[
+    dict[str, Annotated[str, msgspec.Meta(max_length=1024)] | int], msgspec.Meta(max_length=8)
+]
+
+
+class Series(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The name and addresses of the first copy of a device. Those of the others count up."""
+
+    openapi_name: ClassVar[str] = "DeviceSeries"
+
+    name: Annotated[str, msgspec.Meta(max_length=1024)]
+    count: int = 1
+    device: _Addresses = {}
+    link: _Addresses = {}  # with these keys, each copy gets a copy of the link
+
+
+class AddressField(msgspec.Struct, frozen=True, kw_only=True):
+    """A key in which copies can differ from their original."""
+
+    openapi_name: ClassVar[str] = "DeviceAddressField"
+
+    part: str  # `device` or `link`
+    key: str
+    label: str
+    current: str
+    suggested: str  # empty if it has no obvious successor
+
+
+class Original:
+    """A device from which copies or a template are made. Methods raise `EditError`."""
+
+    def __init__(self, workspace: Workspace, values: FormValues, path: Path) -> None:
+        written = workspace.value_at(path) if path[:-1] == ("devices",) else None
+        if not isinstance(written, dict):
+            raise EditError(f"found {format_value(path[-1])}, expected a device of the configuration files")
+        self._workspace: Final = workspace
+        self._values: Final = values
+        self._path: Final = path
+        self._name: Final = str(path[1])
+        self._written: Final[Settings] = written
+        self._models: Final = workspace.kinds.drivers.get(
+            driver_of(workspace.text_at, workspace.kinds, path[1])
+        )
+        self._link: Final[Path] = ("links", str(self._setting("device", "link")))
+        self.tag_count: Final = len(tags) if isinstance(tags := written.get("tags"), dict) else 0
+
+    def suggested_name(self) -> str:
+        """Return the first unused name that continues the device's own."""
+        taken, name = set(self._workspace.names("devices")), self._name
+        name = (name[-1:].isdigit() and _successor(name)) or f"{name}-2"
+        while name in taken:
+            name = _successor(name)
+        return name
+
+    def address_fields(self) -> Iterator[AddressField]:
+        """Yield the device's addresses on its link, and then that of its peer."""
+        if (models := self._models) is None:
+            return
+        for part, model, keys in (
+            ("device", models.device, (*models.device.address_keys, "host")),
+            ("link", models.link, _PEER_KEYS),
+        ):
+            for key in keys:
+                value = self._setting(part, key)
+                if value is None and part == "device" and key in model.model_fields:
+                    value = model.model_fields[key].default
+                owner = self._link if part == "link" else self._path
+                if isinstance(value, str | int) and not self._values.has_secret((*owner, key), value):
+                    yield AddressField(
+                        part=part,
+                        key=key,
+                        label=hints_of(model).labels.get(key, key.replace("_", " ").capitalize()),
+                        current=str(value),
+                        suggested=_successor(value, is_peer=key in _PEER_KEYS),
+                    )
+
+    def expand(self, series: Series) -> list[Series]:
+        """Return the name and addresses of each copy."""
+        if not 1 <= series.count <= COPIES_MAX:
+            raise EditError(f"found {series.count} copies, expected 1 to {COPIES_MAX}")
+        try:
+            copies = [
+                Series(
+                    name=str(count_up(series.name, steps)),
+                    device=self._addresses("device", series.device, steps),
+                    link=self._addresses("link", series.link, steps),
+                )
+                for steps in range(series.count)
+            ]
+        except ValueError as error:
+            raise EditError(str(error)) from None
+        for section in ("devices", "links") if series.link else ("devices",):
+            _check_names(self._workspace, section, [copy.name for copy in copies])
+        return copies
+
+    def copies(self, series: Series) -> Iterator[tuple[Path, str, Settings]]:
+        """Yield the path of the original, the name and the content of each new device and link."""
+        workspace, link = self._workspace, self._workspace.value_at(self._link)
+        self._refuse_secret(self._path, self._written)
+        if series.link:
+            if not isinstance(link, dict):
+                raise EditError(f"the device {self._name} has no link that could be copied")
+            self._refuse_secret(self._link, {key: link[key] for key in link if key not in series.link})
+        has_uid = device_takes_uid(workspace.text_at, workspace.kinds, self._name, "device")
+        for copy in self.expand(series):
+            device = {**with_own_references(self._written, self._name, copy.name), **copy.device}
+            if copy.link:
+                yield self._link, copy.name, {**link, **copy.link}
+                device["link"] = copy.name
+            if has_uid:  # the name may be that of a removed device, whose state is still stored
+                device[UID] = fresh_uid(workspace, copy.name)
+            if "tags" in device:
+                device["tags"] = device.pop("tags")
+            yield self._path, copy.name, device
+
+    def as_template(self, name: object) -> Settings:
+        """Return the keys of the device that a new template takes over."""
+        if use := self._written.get("use"):
+            raise EditError(f"the device {self._name} already uses the template or map {use}")
+        _check_names(self._workspace, "templates", [name])
+        if self._workspace.node_at(("templates", str(name))) is not None:
+            raise EditError(f"the name {name} belongs to a map or template in use: choose another name")
+        own = {"use", *_INDIVIDUAL_KEYS, *(self._models.device.address_keys if self._models else ())}
+        shared = {key: value for key, value in self._written.items() if key not in own}
+        self._refuse_secret(self._path, shared)
+        return with_own_references(shared, self._name, None)
+
+    def _setting(self, part: str, key: str) -> Any:
+        if part == "link":
+            return self._workspace.value_at((*self._link, key))
+        inherited = self._workspace.value_at(("templates", str(self._written.get("use")), key))
+        return self._written.get(key, inherited)
+
+    def _addresses(self, part: str, first: dict[str, str | int], steps: int) -> dict[str, str | int]:
+        addresses = {}
+        for key, value in first.items():
+            address = count_up(value, steps, is_peer=key in _PEER_KEYS)
+            addresses[key] = address if isinstance(self._setting(part, key), str) else as_integer(address)
+        return addresses
+
+    def _refuse_secret(self, path: Path, value: Settings) -> None:
+        """Keep a hidden secret from reaching another host."""
+        if self._values.has_secret(path, value):
+            raise EditError(
+                f"{path[1]} has a secret in its settings, which cannot be copied: store it separately"
+            )
+
+
+def parse_series(value: object) -> Series:
+    """Return the value of a `copy` operation. Raises `EditError`."""
+    try:
+        return msgspec.convert(value, Series)
+    except msgspec.ValidationError as error:
+        raise EditError(f"expected a mapping with name, count, device and link: {error}") from None
+
+
+def _successor(value: str | int, *, is_peer: bool = False) -> str:
+    try:
+        return str(count_up(value, 1, is_peer=is_peer))
+    except ValueError:
+        return ""
+
+
+def _check_names(workspace: Workspace, section: str, names: list[Any]) -> None:
+    taken = set(workspace.names(section))
+    for name in names:
+        if not is_name(name):
+            raise EditError(f"found {format_value(name)}, expected {NAME_EXPECTED}")
+        if name in taken:
+            raise EditError(f"the {section.removesuffix('s')} {name} already exists: choose another name")

@@ -1,0 +1,81 @@
+// The dialog "Duplicate". The gateway suggests and counts up the names and addresses.
+
+import { api, base } from "./console.js";
+import { failureText } from "./device-actions.js";
+import { button, openDialog } from "./dialogs.js";
+import { edit } from "./draft.js";
+import { element } from "./elements.js";
+
+const PREVIEW_DELAY_MS = 200;
+const ROWS_MAX = 4;
+
+function field(name, label, properties, help) {
+  const id = `copy-${name}`;
+  const input = element("input", { id, name, autocomplete: "off", "aria-describedby": `${id}-help`, ...properties });
+  return element("div", { className: "field" }, element("label", { for: id }, label), input, element("span", { id: `${id}-help`, className: "help" }, help));
+}
+
+const addressField = ({ part, key, label, current, suggested }, index) => field(
+  `${part}.${key}`, `${label} of the first copy`, { value: index ? "" : suggested },
+  `If empty, all copies keep ${current || "that of the original"}.${part === "link" ? " Otherwise each gets its own link." : ""}`);
+
+function previewTable(copies, addresses) {
+  const row = (name, cells) => element("tr", {}, cells.map((cell) => element(name, {}, String(cell))));
+  const rows = copies.map((copy) => [copy.name, ...addresses.map(({ part, key, current }) => copy[part][key] ?? current)]);
+  if (rows.length > ROWS_MAX) rows.splice(2, rows.length - 3, rows[0].map(() => "…"));
+  return element("table", { className: "plain", "aria-label": "The copies" },
+    element("thead", {}, row("th", ["Name", ...addresses.map(({ label }) => label)])), element("tbody", {}, rows.map((cells) => row("td", cells))));
+}
+
+export async function duplicate(device) {
+  const failure = element("p", { className: "notice bad", role: "alert", hidden: true });
+  const fail = (error) => Object.assign(failure, { hidden: false, textContent: failureText(error) });
+  const { name = "", addresses = [] } = await api("POST", "config/copies", { device }).catch((error) => fail(error) && {});
+  const preview = element("div", { id: "copy-preview" });
+  const submit = element("button", { className: "main" }, "Duplicate");
+  const form = element("form", { onsubmit: save, oninput: schedulePreview },
+    element("div", { className: "fields" },
+      field("count", "Number of copies", { type: "number", min: "1", required: true, value: "1" }, "Copies get the tags and settings, but no history."),
+      field("name", "Name of the first copy", { required: true, value: name }, "Leading zeros are kept: 08, 09, 10."),
+      addresses.map(addressField)),
+    element("p", { className: "hint" }, "The last number of a name or address counts up. Put another one in braces to count it instead: hall{2}-line1."),
+    preview, failure,
+    element("div", { className: "dialog-actions" }, button("Cancel", () => dialog.close()), submit));
+  const dialog = openDialog("copy-dialog", `Duplicate ${device}`, form);
+  dialog.className = "wide";
+  let latest; // the timer of the only preview that may be shown
+
+  function series() {
+    const text = (control) => form.elements[control].value.trim();
+    const value = { name: text("name"), count: Number(text("count")), device: {}, link: {} };
+    for (const { part, key } of addresses) if (text(`${part}.${key}`)) value[part][key] = text(`${part}.${key}`);
+    return value;
+  }
+
+  function schedulePreview() {
+    clearTimeout(latest);
+    const timer = latest = setTimeout(async () => {
+      if (!form.checkValidity()) return preview.replaceChildren();
+      const { copies, error } = await api("POST", "config/copies", { device, series: series() }).catch((cause) => ({ error: cause }));
+      if (timer !== latest) return;
+      failure.hidden = true;
+      preview.replaceChildren(error ? "" : previewTable(copies, addresses));
+      if (error) fail(error);
+    }, PREVIEW_DELAY_MS);
+  }
+
+  async function save(event) {
+    event.preventDefault();
+    latest = clearTimeout(latest);
+    submit.disabled = true;
+    try {
+      await edit([{ op: "copy", path: ["devices", device], value: series() }]);
+      location.assign(new URL("devices", base));
+    } catch (error) {
+      fail(error);
+      submit.disabled = false;
+    }
+  }
+
+  schedulePreview();
+}

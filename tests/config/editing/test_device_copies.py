@@ -1,0 +1,150 @@
+"""The operations `copy` and `extract`."""
+
+from __future__ import annotations
+
+import pytest
+import yaml
+
+from gateway.config.editing.device_copies import COPIED_TAGS_MAX, COPIES_MAX
+from gateway.config.editing.document import EditError
+from gateway.config.editing.series import count_up
+from gateway.config.load import check
+from gateway.config.served_tables import served_table
+from gateway.pipeline.plan.kinds import kinds
+from tests.config.editing.edit_rig import edit, edit_files, operation
+from tests.declared_limits import reaches
+
+SITE = """version: 1
+gateway: {name: gw, site: hall}
+links:
+  bus: {driver: modbus, host: "127.0.0.8:1502", timeout: 3s}
+  panel: {driver: modbus, role: server, listen: "127.0.0.1:1503"}
+devices:
+  m1:  # the first
+    link: bus
+    unit: 1
+    uid: old
+    max_hole: 3
+    defaults: {order: CDAB, scan: 250ms}
+    tags:
+      power: {at: "hr:0", type: float32, uid: p}
+      net: {expr: m1/power - z/power}
+  z: {link: bus, unit: 99, tags: {power: {at: "hr:0", type: float32}}}
+expose:
+  - {link: panel, unit: 1, points: {"*/power": {at: "hr:0", type: float32, stride: 2}}}
+"""
+
+
+def copy(**series):
+    return operation("copy", "devices.m1", {"name": "m2", **series})
+
+
+def load(tmp_path, text):
+    (tmp_path / "gateway.yaml").write_text(text)
+    report = check(tmp_path / "gateway.yaml", kinds())
+    assert report.site is not None, report.errors
+    return report.site
+
+
+@pytest.mark.parametrize(
+    ("first", "is_peer", "third"),
+    [
+        ("hall1-m08", False, "hall1-m10"),
+        ("hall{1}-m08", False, "hall3-m08"),
+        ("127.0.0.8:502", True, "127.0.0.10:502"),
+        ("127.0.0.8:{502}", True, "127.0.0.8:504"),
+        ("http://127.0.0.8:80/v1", True, "http://127.0.0.10:80/v1"),
+        ("plc01.example:102", True, "plc03.example:102"),
+        ("/dev/ttyUSB0", True, "/dev/ttyUSB2"),
+    ],
+)
+def test_names_and_addresses_count_up(first, is_peer, third):
+    assert count_up(first, 2, is_peer=is_peer) == third
+
+
+def test_copies_have_their_own_identities_addresses_and_inputs(tmp_path):
+    text = edit(SITE, copy(count=3, device={"unit": "2"}))
+    devices = load(tmp_path, text).devices
+    assert "# the first" in text
+    assert [devices[f"m{n}"].model.unit for n in range(1, 5)] == [1, 2, 3, 4]
+    assert len({devices[f"m{n}"].uids.device for n in range(1, 5)} - {"", *devices}) == 4
+    assert devices["m4"].tags["power"].model == devices["m1"].tags["power"].model
+    assert devices["m4"].tags["net"].model.expr == "m4/power - z/power"
+
+
+def test_a_copy_moves_no_served_address(tmp_path):
+    def addresses(text):
+        return {
+            item.point.name: str(item.model.at)
+            for rule in load(tmp_path, text).expose
+            for item in rule.points
+        }
+
+    assert addresses(SITE).items() <= addresses(edit(SITE, copy(name="a1", device={"unit": 2}))).items()
+
+
+def test_copies_on_other_hosts_get_their_own_links():
+    site = yaml.safe_load(edit(SITE, copy(count=2, link={"host": "127.0.0.9:1502"})))
+    assert site["links"][site["devices"]["m3"]["link"]] == site["links"]["bus"] | {"host": "127.0.0.10:1502"}
+
+
+def test_a_copy_stays_in_the_directory_of_its_original(tmp_path):
+    (tmp_path / "hall").mkdir()
+    (tmp_path / "hall/m.yaml").write_text("devices:\n  m1: {tags: {a: {expr: '1'}}}\n")
+    (tmp_path / "gateway.yaml").write_text("version: 1\ninclude: [hall/m.yaml]\n")
+    assert list(edit_files(tmp_path / "gateway.yaml", copy())) == ["hall/m.yaml"]
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        (copy(count=0), "expected 1 to"),
+        (copy(count=COPIES_MAX + 1), "expected 1 to"),
+        (copy(count="many"), "expected a mapping"),
+        (copy(name="m0", count=2), "device m1 already exists"),
+        (copy(name="bus", link={"host": "localhost"}), "link bus already exists"),
+        (copy(name="<b>1"), "expected a name"),
+        (copy(name="meter", count=2), "braces"),
+        (copy(count=2, link={"host": "[::1]:502"}), "braces"),
+        (copy(count=2, link={"host": "plc1.hall2"}), "braces"),
+        (copy(count=9, link={"host": "127.0.0.250"}), "valid IP"),
+        (operation("copy", "links.bus", {"name": "b"}), "expected a device"),
+        (operation("extract", "devices.none", "t"), "expected a device"),
+        (operation("extract", "devices.m1", ["t"]), "expected a name"),
+    ],
+)
+@reaches("gateway.config.editing.device_copies.COPIES_MAX")
+def test_bad_requests_are_refused(change, message):
+    with pytest.raises(EditError, match=message):
+        edit(SITE, change)
+
+
+@reaches("gateway.config.editing.device_copies.COPIED_TAGS_MAX")
+def test_the_copied_tags_are_limited():
+    tags = [
+        operation("add", f"devices.m1.tags.t{n}", {"expr": "1"}) for n in range(COPIED_TAGS_MAX // COPIES_MAX)
+    ]
+    with pytest.raises(EditError, match="template first"):
+        edit(SITE, *tags, copy(count=COPIES_MAX))
+
+
+def test_an_inline_secret_is_not_copied_to_another_host():
+    link = "{driver: http, url: 'http://127.0.0.1', headers: {Authorization: Bearer abcdef}}"
+    with pytest.raises(EditError, match="has a secret"):
+        edit(
+            f"links:\n  web: {link}\ndevices:\n  m1: {{link: web}}\n", copy(link={"url": "http://127.0.0.2"})
+        )
+
+
+def test_a_template_leaves_its_device_as_it_was(tmp_path):
+    before = load(tmp_path, SITE)
+    text = edit(SITE, operation("extract", "devices.m1", "meter"))
+    after = load(tmp_path, text)
+    old, new = before.devices["m1"], after.devices["m1"]
+    assert yaml.safe_load(text)["devices"]["m1"] == {"link": "bus", "unit": 1, "uid": "old", "use": "meter"}
+    assert (new.model, new.uids, new.tags["power"]) == (old.model, old.uids, old.tags["power"])
+    assert new.tags["net"].model.expr == "power - z/power"
+    assert served_table(after) == served_table(before)
+    for device, message in (("m1", "already uses"), ("z", "already exists")):
+        with pytest.raises(EditError, match=message):
+            edit(text, operation("extract", f"devices.{device}", "meter"))
