@@ -48,9 +48,11 @@ refused, and nothing changed:
 
 in the gateway:
   only the leader executes commands: {status: done, proof: [tests/cluster/test_leading_commands.py]}
-  a pair never repeats a command without an id: {status: todo, why: "a standby that was isolated for over 30 s lacks the receipt, and executes a copy that arrives more than 3 s after its return"}
+  a pair does not repeat a command without an id that an unbroken connection delays: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
+  a pair never repeats a command without an id: {status: todo, why: "a copy that is over 30 s old looks like a new command if the broker delivers it more than 3 s after a reconnection"}
   a pair warns of each bridged pulse that it misses: {status: todo, why: "an edge is not seen if the source was not read at the time, as on an exclusive link during a failover"}
-  a pair never repeats a command that a forced gateway executed: {status: todo, why: "if that gateway restarts before it regains a majority, its partner never learns the id"}
+  command ids survive a forced period and restarts around it: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py]}
+  a forced gateway and its partner share ids without any contact: {status: exempt, why: "no message can carry them; the warning of `force` says so"}
   the role of a pair stays if both gateways have the same fault: {status: todo, why: "the standby cannot test an exclusive link, so the role moves once as a trial"}
   the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, why: "renewals, marks and heartbeats have a fixed cost; see `script/bench --only 'pair cpu'`"}
   shared inhibits during a rolling update: {status: todo, why: "a member with an older release ignores a confirmed inhibit if it becomes the leader"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from itertools import islice
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
@@ -35,7 +35,9 @@ class _Result(msgspec.Struct, frozen=True, omit_defaults=True):
     parts: tuple[tuple[str, _Result], ...] = ()
 
 
-class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
+class IdRecord(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The claim of a command's id, and later its result."""
+
     member: int
     run: str  # identifies the process
     target: str
@@ -43,29 +45,49 @@ class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
     result: _Result | None = None
 
 
+class UncommittedIds(Protocol):
+    """The ids that are known without the store, by their keys in it."""
+
+    def get(self, key: bytes) -> IdRecord | None:
+        """Return the record of an id, if there is one."""
+        ...
+
+    async def add(self, key: bytes, record: IdRecord) -> str:
+        """Save a claim durably. Return why that failed, or an empty string."""
+        ...
+
+
 class SharedIds:
     """Implements `IdSharing`."""
 
     def __init__(
-        self, store: SharedStore, executor: Executor, overrides: SharedOverrides, clock: Clock
+        self,
+        store: SharedStore,
+        executor: Executor,
+        overrides: SharedOverrides,
+        clock: Clock,
+        uncommitted: UncommittedIds | None = None,
     ) -> None:
+        self._uncommitted: Final = uncommitted
         self._store: Final = store
         self._executor: Final = executor
         self._overrides: Final = overrides
         self._clock: Final = clock
         self._run: Final = current_environment().random_bytes(8).hex()
-        self._claims: Final[dict[Key, _Record]] = {}  # of the commands in progress
-        self._unshared: Final[dict[bytes, _Record]] = {}  # results that the store does not have yet
+        self._claims: Final[dict[Key, IdRecord]] = {}  # of the commands in progress
+        self._unshared: Final[dict[bytes, IdRecord]] = {}  # results that the store does not have yet
         self._has_results: Final = asyncio.Event()
         self._until_pruning = 0
 
-    def _read(self, key: bytes) -> _Record | None:
+    def _read(self, key: bytes) -> IdRecord | None:
         item = self._store.get(key)
-        return None if item is None else msgspec.json.decode(item.value, type=_Record)
+        return None if item is None else msgspec.json.decode(item.value, type=IdRecord)
 
     def find(self, key: Key, request: bytes, local: KnownCommand | None) -> KnownCommand | None:
         """As `IdSharing.find`."""
         record = self._read(_store_key(key))
+        if record is None and self._uncommitted is not None:
+            record = self._uncommitted.get(_store_key(key))
         if record is None and local is None:
             record = self._read(_store_key(key, _REJECTED))
         if record is None or (local is not None and record.member == self._executor.member):
@@ -80,9 +102,12 @@ class SharedIds:
         if not self._executor.shares_command(arrival):
             return None
         key = _store_key(known.key)
-        record = _Record(self._executor.member, self._run, command.target, _digest(known.said))
+        record = IdRecord(self._executor.member, self._run, command.target, _digest(known.said))
         self._claims[known.key] = record
-        if self._executor.is_forced:
+        if self._executor.is_forced and self._uncommitted is not None:
+            if error := await self._uncommitted.add(key, record):
+                reason = f"not sent, because its id cannot be saved: {error}"
+                return command.result(Outcome.REJECTED, reason, cause=RefusalCause.STORAGE)
             return None
         until_ns = min(command.deadline_monotonic_ns, self._clock.monotonic_ns() + _CLAIM_NS)
         while True:
@@ -110,7 +135,7 @@ class SharedIds:
             and self._executor.shares_command(arrival)
             and len(self._unshared) < REJECTED_MAX
         ):
-            self._unshared[_store_key(known.key, _REJECTED)] = _Record(
+            self._unshared[_store_key(known.key, _REJECTED)] = IdRecord(
                 self._executor.member, self._run, command.target, _digest(known.said), _shorten(known.result)
             )
             self._has_results.set()
@@ -149,7 +174,7 @@ class SharedIds:
                 for key in batch:
                     self._unshared.pop(key, None)
 
-    def _is_own(self, key: bytes, record: _Record) -> bool:
+    def _is_own(self, key: bytes, record: IdRecord) -> bool:
         """Return whether a result belongs in the store. Without a claim, only that of a forced write does."""
         if key.startswith(_REJECTED):
             return True
@@ -175,7 +200,7 @@ def _store_key(key: Key, prefix: bytes = IDS) -> bytes:
     return prefix + _digest(msgspec.json.encode(key)).encode()
 
 
-def _encode(record: _Record) -> bytes:
+def _encode(record: IdRecord) -> bytes:
     """Encode a record, without the results of single values if a batch would become too large."""
     data = msgspec.json.encode(record)
     if record.result is None or len(data) < VALUE_BYTES_MAX // (2 * BATCH):
@@ -184,7 +209,7 @@ def _encode(record: _Record) -> bytes:
     return msgspec.json.encode(msgspec.structs.replace(record, result=summary))
 
 
-def _unfinished(key: Key, record: _Record) -> CommandResult:
+def _unfinished(key: Key, record: IdRecord) -> CommandResult:
     reason = f"gateway {record.member} has accepted this id, and may have sent the command"
     return CommandResult(id=key[1], outcome=Outcome.UNKNOWN, reason=reason)
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.waiting import wait_or_set
 from gateway.api.ports import Ports
 from gateway.cluster.commanding.executor import BATCH, PREFIX, Executor
 from gateway.cluster.commanding.override_set import id_of, merge_overrides, slot_of
@@ -174,7 +174,7 @@ class SharedOverrides:
                     with suppress(StoreUnavailableError):  # `unconfirmed` and the member's health report it
                         await self._exchange()
                 await self._pending.save()
-                await wait_at_most(_CHECK_S, self._due)
+                await wait_or_set(_CHECK_S, self._due)
 
     async def _watch(self) -> None:
         async with aclosing(self._store.watch(_HEAD)) as changes:

@@ -9,13 +9,24 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from gateway.cluster.consensus.strategy import Kind, Record
 from gateway.cluster.member import Member
 from gateway.cluster.requests import Rejection, RequestResult, UnknownOutcome
 from gateway.cluster.reserved_keys import RESERVED
 from gateway.cluster.service import CLIENTS_GROUP, ClusterMember
 from gateway.cluster.store import Lease, Store
 from gateway.cluster.wire.changes import Item, end_of
-from gateway.cluster.wire.commands import Check, Delete, Grant, Outcome, Put, Renew, Revoke, Transaction
+from gateway.cluster.wire.commands import (
+    Check,
+    Delete,
+    Grant,
+    Outcome,
+    Put,
+    Renew,
+    Revoke,
+    Transaction,
+    decode_request,
+)
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import GatewayError
 
@@ -68,6 +79,26 @@ class SharedStore:
         """Return the local copies of the keys with a prefix, in order."""
         entries = self._copy.range(RESERVED + prefix, end_of(RESERVED + prefix), limit=sys.maxsize)
         return {key.removeprefix(RESERVED): item for key, item in entries}
+
+    async def unapplied(self, prefix: bytes) -> dict[bytes, bytes]:
+        """Return the values of the keys with a prefix in the part of the local log that is not applied.
+
+        Only a majority could tell which of them were committed. The caller must limit the wait.
+        """
+        service = self._service()
+        if service is None or (member := service.node.members.get(CLIENTS_GROUP)) is None:
+            return {}
+        results: asyncio.Queue[list[Record]] = asyncio.Queue()
+        first, last = member.store.applied_index + 1, member.strategy.audit().durable
+        service.read_log(CLIENTS_GROUP, first, last, sys.maxsize, results.put_nowait)
+        return {
+            change.key.removeprefix(RESERVED): change.value
+            for record in await results.get()
+            if record.kind == Kind.COMMAND and RESERVED + prefix in record.data
+            if isinstance(operation := decode_request(record.data).operation, Transaction)
+            for change in operation.then
+            if isinstance(change, Put) and change.key.startswith(RESERVED + prefix)
+        }
 
     def lease(self, number: int) -> Lease | None:
         """Return the local copy of a lease."""

@@ -40,6 +40,11 @@ class PairRole(Protocol):
         ...
 
     @property
+    def is_partner_ready(self) -> bool:
+        """Whether the partner reports that it has a majority and can take the role."""
+        ...
+
+    @property
     def is_forced(self) -> bool:
         """Whether an administrator has forced the role. The store is then unavailable."""
         ...

@@ -6,7 +6,10 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-FORCE_WARNING: Final = "recent inhibits may be missing, and the partner must stay off"
+FORCE_WARNING: Final = (
+    "recent inhibits may be missing, a resent command may run twice until the gateways have been in contact, "
+    "and the partner must stay off"
+)
 
 
 class PairGateway(msgspec.Struct, frozen=True, kw_only=True):

@@ -8,7 +8,7 @@ import pytest
 
 from gateway.cluster.commanding import ids
 from gateway.core.command import Outcome, RefusalCause
-from gateway.features.redundancy.commands import messages
+from gateway.features.redundancy.commands import messages, receipts
 from gateway.features.redundancy.commands.receipts import RECEIPTS
 from tests.declared_limits import reaches
 from tests.features.redundancy.command_rig import CommandRig, command_site
@@ -87,7 +87,9 @@ def test_losing_the_lease_cancels_queued_commands_and_selections(tmp_path):
     run(main())
 
 
-def test_a_copy_that_is_older_than_the_receipts_is_not_executed(tmp_path):
+def test_a_copy_that_is_older_than_the_receipts_is_not_executed(tmp_path, monkeypatch):
+    monkeypatch.setattr(receipts, "OVERDUE_MAX", 0)
+
     async def main():
         async with CommandRig(tmp_path) as rig:
             await asyncio.sleep(3)

@@ -10,7 +10,9 @@ from gateway.cluster.embedded.service import EmbeddedMember
 from gateway.cluster.reserved_keys import RESERVED_ERROR
 from gateway.cluster.service import CLIENTS_GROUP
 from gateway.cluster.wire.commands import Grant, Put, Revoke
+from gateway.features.redundancy.commands import receipts
 from gateway.pipeline.bridges.bridges import Bridges
+from tests.declared_limits import reaches
 from tests.features.redundancy.command_rig import CommandRig, command_site
 from tests.features.redundancy.rig import BROKER
 from tests.virtual_time import run
@@ -34,10 +36,57 @@ def test_a_copy_that_an_unbroken_connection_delays_is_not_executed(tmp_path, is_
             await asyncio.sleep(35)
             await rig[1].kill()
             rig.heal()
+            rig.cut(2, BROKER)
             await rig.until_active(2)
             await asyncio.sleep(4)
+            rig.heal()
+            await asyncio.sleep(2)
             assert rig.written() == [(1, 1)]
             assert await rig.outcome(1) == "sent"
+
+    run(main())
+
+
+@reaches("gateway.features.redundancy.commands.receipts.OVERDUE_MAX")
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_the_receipts_for_an_absent_standby_do_not_block_new_commands(tmp_path, monkeypatch, is_killed):
+    monkeypatch.setattr(receipts, "OVERDUE_MAX", 2)
+
+    async def main():
+        async with CommandRig(tmp_path, command_site(publish=[])) as rig:
+            await rig.lead(3)
+            await asyncio.sleep(4)
+            rig.isolate(2)
+            if is_killed:
+                await rig[2].kill()
+            assert [await rig.outcome(1) for _ in range(3)] == ["sent"] * 3
+            await asyncio.sleep(35)
+            assert len(rig.service(1).pair.store.items(receipts.RECEIPTS)) == 2
+            rig.heal()
+            if is_killed:
+                await rig[2].start()
+            await asyncio.sleep(8)
+            await rig.switch()
+            assert await rig.outcome(1) == "sent"
+            await rig.until(lambda: not rig.service(2).pair.store.items(receipts.RECEIPTS))
+
+    run(main())
+
+
+def test_a_forced_gateway_does_not_execute_a_delayed_copy(tmp_path):
+    async def main():
+        async with CommandRig(tmp_path, command_site(publish=[])) as rig:
+            await asyncio.sleep(4)
+            rig.cut(2, BROKER)
+            assert await rig.outcome(1) == "sent"
+            await asyncio.sleep(1)
+            await rig[1].kill()
+            await rig[3].kill()
+            await rig.force(2)
+            await asyncio.sleep(4)
+            rig.heal()
+            await asyncio.sleep(1)
+            assert rig.written() == [(1, 1)]
 
     run(main())
 

@@ -228,3 +228,21 @@ backlog-retained:
     - file: gateway/features/redundancy/backlog/screen.py
       old: "cause=Cause.HISTORY"
       new: "cause=entry.batch.cause"
+forced-ids-not-saved:
+  with: [pair]
+  edits:
+    - file: gateway/features/redundancy/commands/forced_ids.py
+      old: "self._file.read()"
+      new: "{}"
+logged-ids-ignored:
+  with: [pair]
+  edits:
+    - file: gateway/features/redundancy/commands/forced_ids.py
+      old: "if key in self._logged:"
+      new: "if False:"
+reports-too-rare:
+  with: [pair]
+  edits:
+    - file: gateway/features/redundancy/backlog/part.py
+      old: "REPORT_EVERY_S: Final = 1.0"
+      new: "REPORT_EVERY_S: Final = 3.0"

@@ -6,6 +6,7 @@ With a loop of its own, a process has its own monotonic clock, and can die betwe
 from __future__ import annotations
 
 import asyncio
+import heapq
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -121,14 +122,20 @@ class ProcessLoop(NetworkLoop):
 
     def _take_turn(self) -> None:
         self._turn, self._turn_s = None, -math.inf
-        with self.entered():
+        asyncio._set_running_loop(self)  # cheaper than `entered`
+        try:
             for _ in range(_ITERATIONS_MAX):
                 self._run_once()
                 if not self._ready:
                     break
             else:
                 raise VirtualTimeError(f"the process spins without waiting: {self._ready[0]}")
+        finally:
+            asyncio._set_running_loop(self._host)
         self._turn_s = math.inf
+        while self._scheduled and self._scheduled[0].cancelled():  # it would cause an empty turn
+            self._timer_cancelled_count -= 1
+            heapq.heappop(self._scheduled)._scheduled = False
         if self._scheduled:
             self._request_turn(self._scheduled[0].when())
 

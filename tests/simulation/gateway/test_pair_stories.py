@@ -23,6 +23,26 @@ def test_a_generated_story_obeys_the_laws_and_is_repeatable():
     assert run(story)[0].digest() == trace.digest()
 
 
+@pytest.mark.parametrize(
+    "steps",
+    [
+        (
+            "operator send broker 2 0.1; wait 1; pair kill 1 11; pair kill 3 11; pair power_cut 2 0.5; "
+            "wait 9; pair force; wait 0.5; operator resend; operator send broker 2 0.1"
+        ),
+        (
+            "pair kill 1 11; pair kill 3 11; wait 9; pair force; wait 0.5; operator send broker 2 0.1; "
+            "wait 0.5; pair power_cut 2 0.5; wait 8; pair stop 2 9; wait 7; operator resend"
+        ),
+    ],
+    ids=["restart before", "restart after"],
+)
+def test_no_id_runs_twice_across_a_forced_period(steps):
+    trace, violations = run(Story(0, {"pair": {}}, tuple(steps.split("; "))))
+    assert violations == []
+    assert sum(note.data.is_forced for note in trace.noted("request")) == 2
+
+
 def test_the_oracle_notices_a_falsified_trace():
     steps = ("operator send broker 2 0.1", "wait 1", "operator inhibit standby valve", "wait 12")
     trace, violations = run(Story(0, {"pair": {"drift1": 20_000}}, steps))

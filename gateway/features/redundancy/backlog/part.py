@@ -19,6 +19,7 @@ from gateway.features.redundancy.backlog.outbox import PairOutbox
 from gateway.features.redundancy.backlog.progress import OPEN_END, Progress
 from gateway.features.redundancy.backlog.report import Report, decode_report, encode_report, pack
 from gateway.features.redundancy.backlog.screen import RecordScreen
+from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.ports import Pair, PairPart
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
@@ -68,7 +69,7 @@ class Backlog(PairPart):
         """Commit a report every second."""
         while True:
             await self._report()
-            await asyncio.sleep(REPORT_EVERY_S)
+            await asyncio.sleep(until_tick(REPORT_EVERY_S))
 
     async def before_active(self) -> None:
         """Load the marks of the previous run, so that its backlog can be compared."""
@@ -82,6 +83,10 @@ class Backlog(PairPart):
                 break
             await asyncio.sleep(_POLL_S)
         await self._report()
+
+    def trust_totals(self) -> None:
+        """As `Progress.trust_totals`."""
+        self._progress.trust_totals()
 
     def _restore(self) -> None:
         if not self._is_restored:

@@ -14,13 +14,14 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.waiting import wait_or_set
 from gateway.cluster.commanding.executor import RETRY_S
 from gateway.cluster.embedded.shared_store import StoreUnavailableError
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import NS_PER_S
 from gateway.core.command import CommandResult, Outcome
 from gateway.core.duty import Duty, Output
+from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.commands.receipts import Interruptions, Receipts, digest_of
 from gateway.features.redundancy.ports import NotActiveError, Pair
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
@@ -96,7 +97,11 @@ class MessageTurns:
             arrival = msgspec.structs.replace(message.arrival, redelivered=True)
             message = msgspec.structs.replace(message, arrival=arrival)
         if self._is_taking and self._pair.role.is_forced:
-            self._dispatcher.handle_message(message)
+            if self._receipts.use(digest_of(message)):
+                message.acknowledge()
+                self._reply_to_copy(message)
+            else:
+                self._dispatcher.handle_message(message)
             return
         if self._is_taking:
             self._due.set()
@@ -119,7 +124,7 @@ class MessageTurns:
                 self._due.clear()
                 self._discard()
                 if not (self._held and self._is_taking):
-                    await wait_at_most(_CHECK_S, self._due)
+                    await wait_or_set(until_tick(_CHECK_S), self._due)
                 elif batch := self._ready():
                     await self._take(batch)
                 else:
@@ -127,10 +132,11 @@ class MessageTurns:
 
     async def _maintain_receipts(self) -> None:
         while True:
-            await asyncio.sleep(_CHECK_S)
+            await asyncio.sleep(until_tick(_CHECK_S))
             self._interruptions.update()
-            if self._is_taking and not self._pair.role.is_forced:
+            if self._is_taking:
                 self._receipts.read()
+            if self._is_taking and not self._pair.role.is_forced:
                 with suppress(StoreUnavailableError):  # the role reports it
                     await self._receipts.prune()
 
@@ -156,6 +162,7 @@ class MessageTurns:
             elif held.message.uplink in overtaken:
                 self._drop(held, "the partner has missed it, and has handled a later one")
             elif now_ns - held.arrived_ns > HOLD_NS or self._pair.role.is_forced:
+                self._receipts.note_dropped(held.digest)
                 self._drop(held, "no gateway is known to have taken it in time")
             else:
                 kept.append(held)

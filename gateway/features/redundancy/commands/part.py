@@ -15,6 +15,7 @@ from gateway.core.bounded import Level
 from gateway.core.command import Arrival
 from gateway.core.duty import Output
 from gateway.core.service import ServiceHealth
+from gateway.features.redundancy.commands.forced_ids import ForcedIds
 from gateway.features.redundancy.commands.messages import MessageTurns
 from gateway.features.redundancy.commands.pulses import SharedPulses
 from gateway.features.redundancy.ports import NotActiveError, Pair, PairPart
@@ -78,7 +79,8 @@ class PairCommands(PairPart):
         self._pair: Final = pair
         self._dispatcher: Final = ports.host(CommandDispatcher)
         self._overrides: Final = SharedOverrides(ports, pair.store, executor, is_pair=True)
-        self._ids: Final = SharedIds(pair.store, executor, self._overrides, ports.clock)
+        self._forced: Final = ForcedIds(pair)
+        self._ids: Final = SharedIds(pair.store, executor, self._overrides, ports.clock, self._forced)
         self._messages: Final = MessageTurns(pair)
         self._pulses: Final = SharedPulses(pair)
         ports.host(ManualOverrides).sharing = self._overrides
@@ -88,11 +90,18 @@ class PairCommands(PairPart):
     async def run(self) -> None:
         """As `PairPart.run`."""
         async with asyncio.TaskGroup() as tasks:
-            for run in (self._overrides.run, self._ids.run, self._messages.run, self._pulses.run):
+            for run in (
+                self._overrides.run,
+                self._ids.run,
+                self._forced.run,
+                self._messages.run,
+                self._pulses.run,
+            ):
                 tasks.create_task(run())
 
     async def before_active(self) -> None:
-        """Put the shared overrides into effect."""
+        """Collect the ids that the store lacks, and put the shared overrides into effect."""
+        await self._forced.catch_up()
         while True:
             try:
                 return await self._overrides.catch_up()
@@ -118,7 +127,9 @@ class PairCommands(PairPart):
 
     def health(self) -> ServiceHealth:
         """Report unconfirmed inhibits, and messages that no gateway is known to have handled."""
-        return ServiceHealth(warnings=(*self._overrides.warnings(), *self._messages.warnings()))
+        return ServiceHealth(
+            warnings=(*self._overrides.warnings(), *self._messages.warnings(), *self._forced.warnings())
+        )
 
     def levels(self) -> Iterator[Level]:
         """Yield the number of held messages."""

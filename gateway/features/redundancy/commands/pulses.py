@@ -15,6 +15,7 @@ from gateway.cluster.embedded.shared_store import StoreUnavailableError
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.errors import StorageError
 from gateway.core.pulses import PulseEnd, SharedPulseStore
+from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.ports import NotActiveError, Pair
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 
@@ -77,7 +78,7 @@ class SharedPulses:
                         del self._sent[key]
                     await self._local.move_local_ends(self._upload)
             self._local.on_shared_change()
-            await asyncio.sleep(_CHECK_S)
+            await asyncio.sleep(until_tick(_CHECK_S))
 
     async def _upload(self, end: PulseEnd) -> None:
         await self._store.commit([Put(_key(end), msgspec.json.encode(end))])

@@ -6,8 +6,9 @@ An id is not enough: a message may have none, and one that was rejected must not
 from __future__ import annotations
 
 import hashlib
+from collections import deque
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -21,6 +22,10 @@ from gateway.pipeline.flow.uplink import CommandMessage
 
 RECEIPTS: Final = PREFIX + b"receipts/"
 KEPT_NS: Final = 30 * NS_PER_S
+# Limit (Commands): Batches of command messages whose receipts a pair keeps for an absent standby.
+# Beyond: The oldest are deleted, so a delayed copy without an id may run again after a failover.
+OVERDUE_MAX: Final = 4096
+_OVERDUE: Final = b"overdue "  # precedes the digests of a receipt that is older than `KEPT_NS`
 _DELAY_NS: Final = 1000 * NS_PER_S  # Linux ends a connection that it has retried for this long
 _PAUSE_NS: Final = 10 * NS_PER_S
 _BACKLOG_NS: Final = 2 * NS_PER_S  # for the messages that were queued during an interruption to arrive
@@ -32,6 +37,11 @@ def digest_of(message: CommandMessage) -> str:
     return hashlib.sha256(content).hexdigest()[:24]
 
 
+class _Connection(NamedTuple):
+    number: int  # 0 while the uplink is down
+    since_ns: int
+
+
 class Interruptions:
     """Detects reconnections, pauses and isolation, after which a message may be older than all receipts."""
 
@@ -40,30 +50,44 @@ class Interruptions:
         self._role: Final = pair.role
         self._updated_ns = 0
         self._informed_ns = 0  # the last update at which no receipts were being missed
-        self._connections: dict[
-            str, tuple[int, int]
-        ] = {}  # by uplink: the number, and when it was first seen
+        self._interrupted_ns = 0  # the last update after a long pause or isolation
+        self._alone_ns = 0  # the last update at which the partner may have been missing receipts
+        self._connections: dict[str, _Connection] = {}  # by uplink
 
     def update(self) -> None:
         """Read the connections. Call it every second."""
         now_ns, uplinks = self._ports.clock.monotonic_ns(), self._ports.host(UplinkMessages)
-        earlier = self._connections if now_ns - self._informed_ns < _PAUSE_NS else {}
+        if now_ns - self._informed_ns >= _PAUSE_NS:
+            self._interrupted_ns = self._alone_ns = now_ns
         if self._role.has_majority or self._role.is_forced:
             self._informed_ns = now_ns
-        self._connections, self._updated_ns = {}, now_ns
+        if not self._role.is_partner_ready:
+            self._alone_ns = now_ns
+        earlier, self._connections, self._updated_ns = self._connections, {}, now_ns
         for name in {rule.uplink for rule in self._ports.site().commands}:
             number, old = uplinks.command_connection(name), earlier.get(name)
-            self._connections[name] = old if old is not None and old[0] == number else (number, now_ns)
+            self._connections[name] = old if old and old.number == number else _Connection(number, now_ns)
+
+    @property
+    def is_partner_informed(self) -> bool:
+        """Whether the partner has had the time to read all expired receipts."""
+        return self._updated_ns - self._alone_ns >= _PAUSE_NS
 
     def may_be_late(self, uplink: str) -> bool:
         """Return whether a message that arrives now may have been queued during an interruption."""
         self.update()
-        return uplink in self._connections and self._updated_ns - self._connections[uplink][1] < _BACKLOG_NS
+        if (connection := self._connections.get(uplink)) is None:
+            return False
+        return self._updated_ns - max(connection.since_ns, self._interrupted_ns) < _BACKLOG_NS
 
     def may_still_arrive(self, sent_ns: int) -> bool:
         """Return whether a message may still be on its way, over a connection that has not broken since."""
-        return self._updated_ns - sent_ns < _DELAY_NS and any(
-            number and since_ns + _BACKLOG_NS < sent_ns for number, since_ns in self._connections.values()
+        return self._updated_ns - sent_ns < _DELAY_NS and self.is_connected_since(sent_ns)
+
+    def is_connected_since(self, time_ns: int) -> bool:
+        """Return whether a connection has been unbroken since a time."""
+        return any(
+            number and since_ns + _BACKLOG_NS < time_ns for number, since_ns in self._connections.values()
         )
 
 
@@ -72,10 +96,12 @@ class Receipts:
 
     def __init__(self, pair: Pair, interruptions: Interruptions) -> None:
         self._pair: Final = pair
-        self._may_still_arrive: Final = interruptions.may_still_arrive
+        self._interruptions: Final = interruptions
         self._own: Final = RECEIPTS + b"%d/" % pair.spec.member
         self._run: Final = current_environment().random_bytes(8).hex().encode()
         self._serial = 0
+        self._read_ns = 0
+        self._dropped: Final[deque[str]] = deque(maxlen=OVERDUE_MAX)  # digests, since the last `read`
         self._seen_ns: dict[bytes, int] = {}  # by key
         self._unused: dict[str, list[int]] = {}  # by digest: when each receipt was first seen
 
@@ -89,15 +115,24 @@ class Receipts:
                 recent := [
                     seen_ns
                     for seen_ns in times
-                    if now_ns - seen_ns < KEPT_NS or self._may_still_arrive(seen_ns)
+                    if now_ns - seen_ns < KEPT_NS or self._interruptions.may_still_arrive(seen_ns)
                 ]
             )
         }
+        needs_overdue = self._interruptions.is_connected_since(self._read_ns)
         for key, item in items.items():
-            if key not in self._seen_ns and not key.startswith(self._own):
-                for digest in item.value.decode().split():
+            is_new = key not in self._seen_ns and not key.startswith(self._own)
+            if is_new and (needs_overdue or not item.value.startswith(_OVERDUE)):
+                for digest in item.value.removeprefix(_OVERDUE).decode().split():
                     self._unused.setdefault(digest, []).append(now_ns)
+        while self._dropped:
+            self.use(self._dropped.pop())
+        self._read_ns = now_ns
         self._seen_ns = {key: self._seen_ns.get(key, now_ns) for key in items}
+
+    def note_dropped(self, digest: str) -> None:
+        """Let a discarded message use up its receipt, if that appears at the end of an isolation."""
+        self._dropped.append(digest)
 
     def use(self, digest: str) -> bool:
         """Use up the partner's newest receipt for a message, and return whether there was one.
@@ -120,8 +155,19 @@ class Receipts:
         self._serial += 1
 
     async def prune(self) -> None:
-        """Delete the expired receipts of both gateways. Raises `StoreUnavailableError`."""
-        now_ns = self._pair.ports.clock.monotonic_ns()
-        expired = [Delete(key) for key, seen_ns in self._seen_ns.items() if now_ns - seen_ns >= KEPT_NS]
-        for start in range(0, len(expired), BATCH):
-            await self._pair.store.commit(expired[start : start + BATCH])
+        """Delete the expired receipts, unless the partner may lack them. Raises `StoreUnavailableError`."""
+        now_ns, store = self._pair.ports.clock.monotonic_ns(), self._pair.store
+        expired = [
+            (item.created, key, item.value, now_ns - seen_ns)
+            for key, seen_ns in self._seen_ns.items()
+            if now_ns - seen_ns >= KEPT_NS and (item := store.get(key)) is not None
+        ]
+        limit = 0 if self._interruptions.is_partner_informed else OVERDUE_MAX
+        deletions = []
+        for index, (_, key, value, age_ns) in enumerate(sorted(expired, reverse=True)):
+            if index >= limit or age_ns >= _DELAY_NS:
+                deletions.append(Delete(key))
+            elif not value.startswith(_OVERDUE):
+                await store.commit([Put(key, _OVERDUE + value)])  # singly, because it may be large
+        for start in range(0, len(deletions), BATCH):
+            await store.commit(deletions[start : start + BATCH])

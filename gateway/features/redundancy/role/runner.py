@@ -11,12 +11,14 @@ from typing import Final
 import msgspec
 
 from gateway.aio.deadline_timer import DeadlineTimer
+from gateway.aio.waiting import wait_or_set
 from gateway.cluster.embedded.shared_store import TIMEOUT_S, SharedStore, StoreUnavailableError
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.duty import Duty, OutputGate
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import first_few
+from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.config import PairSpec
 from gateway.features.redundancy.partner import Partner
 from gateway.features.redundancy.ports import PairPart
@@ -26,7 +28,7 @@ from gateway.features.redundancy.role.state import Heartbeat, Phase, RoleState
 
 _log = logging.getLogger("gateway.redundancy")
 
-RENEWALS_PER_LEASE: Final = 10
+RENEWALS_PER_LEASE: Final = 5
 SAMPLE_S: Final = 2.0  # interval between comparisons of the gateways' faults
 PREPARE_S: Final = 10.0
 DRAIN_S: Final = 10.0
@@ -101,6 +103,11 @@ class RoleRunner:
         return self.state.has_contact(self._now_ns())
 
     @property
+    def is_partner_ready(self) -> bool:
+        """As `PairRole.is_partner_ready`."""
+        return self.state.is_partner_ready(self._now_ns())
+
+    @property
     def is_forced(self) -> bool:
         """As `PairRole.is_forced`."""
         return self.state.is_forced
@@ -172,17 +179,16 @@ class RoleRunner:
             await self.lease.step(advantage=self.comparison.advantage)
             wait_s = self._interval_s
             if self.lease.error:
-                wait_s /= 1 if self.state.is_isolated else 4
+                wait_s /= 2 if self.state.is_isolated else 8
             elif self.state.until_ns is not None:
                 # The standby counts the lease from when it sees the renewal, so it should read it now.
                 self._partner.notify(_RENEWED, b"")
+                wait_s = until_tick(wait_s)
             elif self.has_partner or self._spec.is_voter:
-                wait_s *= 2
+                wait_s *= 1.5
             else:
-                wait_s /= 2
-            with suppress(TimeoutError):
-                async with asyncio.timeout(wait_s):
-                    await self._step_due.wait()
+                wait_s /= 4
+            await wait_or_set(wait_s, self._step_due)
 
     async def _watch_holder(self) -> None:
         async with aclosing(self._store.watch(ROLE_KEY)) as changes:
@@ -193,7 +199,7 @@ class RoleRunner:
         while True:
             self.publish()
             self._partner.notify(_HEARTBEAT, msgspec.msgpack.encode(self._announced))
-            await asyncio.sleep(self._interval_s)
+            await asyncio.sleep(until_tick(self._interval_s))
 
     def _on_contact(self) -> None:
         was_forced = self.state.is_forced
@@ -213,7 +219,7 @@ class RoleRunner:
     async def _compare_faults(self) -> None:
         comparison, state = self.comparison, self.state
         while True:
-            await asyncio.sleep(SAMPLE_S)
+            await asyncio.sleep(until_tick(SAMPLE_S))
             now_ns = self._now_ns()
             if not state.has_contact(now_ns):
                 comparison.partner = None
@@ -241,7 +247,7 @@ class RoleRunner:
             if not self.is_forced:
                 await self._store.sync()
         except StoreUnavailableError:  # the lease's task reports it
-            await asyncio.sleep(self._interval_s)
+            await asyncio.sleep(self._interval_s / 2)
             return
         self.failure = await self._run_step("catch up", lambda part: part.before_active(), PREPARE_S)
         if not self.failure:

@@ -4,7 +4,7 @@ import { api } from "./console.js";
 import { attempt, showResult } from "./system.js";
 
 const FORCE = "Is the partner switched off, and will it stay off? If it is running, both gateways may write to devices. "
-  + "Recent inhibits may be missing on this gateway.";
+  + "Recent inhibits may be missing on this gateway. A resent command may run twice until the gateways have been in contact.";
 
 async function change(action, body, question) {
   if (!window.confirm(question)) return;

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -114,7 +114,12 @@ class Facts:
             and member in {None, upset.member}
         ]
 
-    def may_lack_majority(self, from_s: float, to_s: float) -> bool:
-        """Return whether a period has a partition, a failing disk or two absent members."""
-        absent = {upset.member for upset in self.upsets(ABSENCES, from_s, to_s)}
-        return len(absent) > 1 or bool(self.upsets(PARTITIONS | {"disk"}, from_s, to_s))
+    def isolations(self) -> Iterator[tuple[float, float]]:
+        """Yield the periods in which a gateway, after a fault, has reported that it has no majority."""
+        for member in (1, 2):
+            roles = sorted(role for role in self.all("role") if role.member == member)
+            absences = self.upsets(ABSENCES - {"pause"}, 0, self.end_s, member)
+            ends = [*(role.at_s for role in roles), *(upset.to_s for upset in absences)]
+            for role in roles:
+                if role.role.startswith("isolated") and self.upsets(FAULTS, 0, role.at_s):
+                    yield role.at_s, min((end_s for end_s in ends if end_s > role.at_s), default=self.end_s)

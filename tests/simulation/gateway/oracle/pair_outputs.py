@@ -5,10 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from tests.simulation.gateway.oracle.pair_facts import FAULTS, Facts, Request
+from tests.simulation.gateway.oracle.pair_facts import ABSENCES, FAULTS, PARTITIONS, Facts, Request
 from tests.simulation.gateway.oracle.timeline import Violation
 
 HELD_S = 15  # for which a gateway holds a message
+CONTACT_S = 5  # for the members to connect and hand their ids over
 RECOVERY_S = 30  # of connections, after a fault
 
 
@@ -26,15 +27,34 @@ def one_gateway_writes(facts: Facts) -> Iterator[Violation]:
             yield Violation(f"request without the role: {request.output}", str(request))
 
 
+def _could_know(facts: Facts, first: Request, second: Request) -> bool:
+    """Return whether the id of a write could reach the gateway of a later one.
+
+    Two majorities always have a member in common. A forced gateway depends on contact with its partner.
+    """
+    if first.member == second.member or not (first.is_forced or second.is_forced):
+        return True
+    obstacles = [
+        upset
+        for upset in facts.upsets(ABSENCES | PARTITIONS | {"disk"}, 0, second.at_s)
+        if upset.member != 3 or upset.kind in PARTITIONS
+    ]
+    return any(
+        first.at_s < end_s <= second.at_s
+        and not any(upset.from_s < end_s and end_s - CONTACT_S < upset.to_s - 1e-6 for upset in obstacles)
+        for end_s in (first.at_s + 0.1, *(upset.to_s + CONTACT_S for upset in obstacles))
+    )
+
+
 def commands_run_once(facts: Facts) -> Iterator[Violation]:
-    """No command is written twice. A forced gateway has no store in which to compare ids with its partner."""
+    """No command is written twice, unless no message could have carried its id to the second gateway."""
     commands = {(command.output, command.value) for command in facts.all("command")}
     first: dict[int, Request] = {}
     for write in _writes(facts):
         if (write.output, write.value) not in commands:
             yield Violation("write without a command", str(write))
         earlier = first.get(write.value)
-        if earlier and (earlier.member == write.member or not (earlier.is_forced or write.is_forced)):
+        if earlier and _could_know(facts, earlier, write):
             yield Violation("command executed twice", f"{earlier} and {write}")
         first[write.value] = write
 

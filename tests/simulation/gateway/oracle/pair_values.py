@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import pairwise
+from itertools import combinations, pairwise
 
-from tests.simulation.gateway.oracle.pair_facts import ABSENCES, FAULTS, Facts, Message, Reading
+from tests.simulation.gateway.oracle.pair_facts import ABSENCES, FAULTS, PARTITIONS, Facts, Message, Reading
 from tests.simulation.gateway.oracle.timeline import Violation
 
 ACCEPTED_S = 2.5  # after which a polled value is on disk
 OVERLAP_S = 4  # and one scan: "What receivers get" in docs/redundancy.md
 FAILOVER_S = 8
-REJOIN_S = 10  # for members to connect again and elect a leader
+ISOLATION_S = 9  # until a gateway has noticed that it has no majority
+REJOIN_S = 6  # for members to connect again and elect a leader
 RECONNECT_S = 35
 
 
@@ -66,24 +67,46 @@ def there_is_no_gap(facts: Facts) -> Iterator[Violation]:
             yield Violation(f"gap in {reading.device}", str(reading))
 
 
+def _overlaps(facts: Facts) -> Iterator[tuple[float, float]]:
+    """Yield the periods from which the manual lets the readings of both gateways arrive."""
+    overlap_s = facts.scan_s + OVERLAP_S
+    yield 0, facts.takeovers[0].at_s + overlap_s
+    for role in facts.takeovers:
+        yield role.at_s - overlap_s, role.at_s
+    for upset in facts.upsets(ABSENCES | {"plc", "all", "edit", "disk"}, 0, facts.end_s):
+        if upset.member != 3:
+            scans = (r.at_s for r in facts.readings if (r.member, r.device) == (upset.member, "plc"))
+            resumed_s = next((at_s for at_s in scans if at_s > upset.to_s + 0.01), facts.end_s)
+            yield upset.from_s - overlap_s, resumed_s + overlap_s
+    for from_s, to_s in facts.isolations():
+        yield from_s - ISOLATION_S - overlap_s, to_s
+
+
+def _extend(facts: Facts, from_s: float, to_s: float) -> tuple[float, float]:
+    """Add the adjacent time in which a gateway may have had no majority with which to mark its journal."""
+    upsets = facts.upsets(PARTITIONS | {"disk"}, from_s - REJOIN_S, to_s + 1)
+    absences = facts.upsets(ABSENCES, from_s - REJOIN_S, to_s + 1)
+    if len({upset.member for upset in absences}) > 1:
+        upsets += absences
+    return (
+        min([from_s, *(upset.from_s - facts.scan_s - OVERLAP_S for upset in upsets)]),
+        max([to_s, *(upset.to_s + REJOIN_S for upset in upsets)]),
+    )
+
+
+def _duplicates(facts: Facts) -> Iterator[tuple[Reading, Message, Reading, Message]]:
+    """Yield the pairs of readings from the same scan interval, each with its message."""
+    for (other, first), (reading, message) in combinations(_delivered(facts), 2):
+        is_same_scan = other.member != reading.member and abs(other.at_s - reading.at_s) <= facts.scan_s / 2
+        if is_same_scan and _was_acknowledged(facts, first) and _was_acknowledged(facts, message):
+            yield other, first, reading, message
+
+
 def the_overlap_is_short(facts: Facts) -> Iterator[Violation]:
-    delivered, overlap_s = _delivered(facts), facts.scan_s + OVERLAP_S
-    edges = [role.at_s for role in facts.takeovers]
-    for member in (1, 2):
-        times = [r.at_s for r in facts.readings if (r.member, r.device) == (member, "plc")]
-        edges += [t for gap in pairwise(times) if gap[1] - gap[0] > 1.5 * facts.scan_s for t in gap]
-    for upset in facts.upsets(FAULTS | {"edit"}, 0, facts.end_s):
-        edges += [upset.from_s, upset.to_s] if upset.member != 3 else []
-    for index, (reading, message) in enumerate(delivered):
-        if any(abs(reading.at_s - edge_s) <= overlap_s for edge_s in edges):
-            continue
-        if facts.may_lack_majority(reading.at_s - REJOIN_S, message.at_s):
-            continue
-        for other, first in delivered[:index]:
-            if other.member == reading.member or abs(other.at_s - reading.at_s) > facts.scan_s / 2:
-                continue
-            if _was_acknowledged(facts, first) and _was_acknowledged(facts, message):
-                yield Violation("duplicate outside the overlap", f"{reading}: {first} and {message}")
+    periods = [_extend(facts, *period) for period in _overlaps(facts)]
+    for other, first, reading, message in _duplicates(facts):
+        if not any(from_s <= r.at_s <= to_s for from_s, to_s in periods for r in (other, reading)):
+            yield Violation("duplicate outside the overlap", f"{reading}: {first} and {message}")
 
 
 def backlog_is_not_retained(facts: Facts) -> Iterator[Violation]:

@@ -58,6 +58,28 @@ def _operate(dice: Random, site: Site) -> list[str]:
     )
 
 
+def _forced_period(dice: Random) -> list[str]:
+    """Return steps that resend commands into and out of a forced period, with restarts on both sides."""
+    forced, partner = dice.sample([1, 2], 2)
+    restart = f"pair {dice.choice(['kill', 'power_cut'])} {forced} 0.5"
+    return [
+        f"pair kill 3 {dice.choice([13, 16])}",
+        f"pair kill {partner} 13",
+        *dice.choice([[], [restart]]),
+        "wait 10",
+        "pair force",
+        "wait 0.5",
+        "operator resend",
+        f"operator send {dice.choice(['broker', 'both'])} 2 0.1",
+        f"wait {dice.choice([0.11, 1])}",
+        *dice.choice([[], [restart]]),
+        "wait 10",
+        f"pair {dice.choice([f'kill {forced} 8', f'switch {forced}'])}",
+        "wait 1",
+        "operator resend",
+    ]
+
+
 def _upset(dice: Random) -> list[str]:
     member, gateway = dice.choice(_MEMBERS), dice.choice(_GATEWAYS)
     seconds = dice.choice([0.5, 3, 4.6, 5.5, 8, 14])
@@ -83,5 +105,6 @@ def _upset(dice: Random) -> list[str]:
         (2, [f"pair switch {gateway}"]),
         (2, [f"pair edit {gateway} {dice.choice(['tag', 'link', 'uplink'])}"]),
         (0.5, ["pair kill 3 14", f"pair kill {gateway} 14", "wait 9", "pair force"]),
+        (0.7, _forced_period(dice)),
     ]
     return dice.choices([steps for _, steps in weighted], [weight for weight, _ in weighted])[0]
