@@ -34,6 +34,7 @@ DRIVER_LIBRARIES: Final = {
     "can": ("python-can", "can"),
     "cantools": ("cantools", "can"),
     "snap7": ("python-snap7", "s7"),
+    "sunspec2": ("pysunspec2", "sunspec"),
     "pydicom": ("pydicom", "dicom"),
     "pynetdicom": ("pynetdicom", "dicom"),
     "numpy": ("numpy", "dicom-codecs"),
@@ -50,5 +51,5 @@ DEFAULT_DRIVER: Final = "modbus"
 plant.
 """
 
-NOT_NEEDED_BY_THE_PLANT: Final = frozenset({"dicom-codecs"})
-"""Extras without which `gateway demo plant` runs. The Debian package omits them."""
+NOT_NEEDED_BY_THE_PLANT: Final = frozenset({"dicom-codecs", "sunspec"})
+"""Extras without which `gateway demo plant` runs."""

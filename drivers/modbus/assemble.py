@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -12,6 +13,7 @@ from drivers.modbus import planner, transport
 from drivers.modbus.adaptive_timeout import AdaptiveTimeout
 from drivers.modbus.device_scan import Device, Scan
 from drivers.modbus.driver import ModbusDriver
+from drivers.modbus.guarded_scan import GuardedScan
 from drivers.modbus.heartbeat import Heartbeat, WatchdogCounter
 from drivers.modbus.identify import IdentityInquiry
 from drivers.modbus.link import AUTO, NETWORK, SERIAL_FRAMING, ModbusLink
@@ -79,7 +81,7 @@ class LinkParts(msgspec.Struct, frozen=True):
                 classes.setdefault(parts.scan.name, []).append(parts)
         costs = []
         for name, members in classes.items():
-            cost = _sum(planner.cost(member.plan.blocks) for member in members)
+            cost = _sum(planner.cost(member.requests) for member in members)
             costs.append(
                 ScanCost(
                     name=name,
@@ -151,7 +153,8 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
         for part, first_ns in zip(members, _first_scans(parts.link.name, link, members), strict=True):
             if _is_broadcast(link, part.device):
                 continue  # broadcasts get no response, so there is nothing to read
-            scan = Scan(
+            make_scan: Callable[..., Scan] = partial(GuardedScan, part.guards) if part.guards else Scan
+            scan = make_scan(
                 device=devices.get(part.device),
                 layout=part.layout,
                 plan=part.plan,
@@ -212,6 +215,8 @@ def _broadcast_problems(link: LinkSpec, device: DeviceSpec) -> Iterable[Problem]
         return
     if device_model(device).watch is not None:
         yield Problem((*device.path, "watch"), "watch on unit 0, which never responds", "no watch")
+    if any(device_model(device).expect.values()):
+        yield Problem((*device.path, "expect"), "expect on unit 0, which never responds", "no expect")
     for spec in device.tags.values():
         write = tag_model(spec).write
         if write is None:

@@ -10,8 +10,10 @@ import msgspec
 
 from drivers.modbus.address import Address, parse
 from drivers.modbus.assemble import LinkParts
+from drivers.modbus.guards import MISMATCH, Expectation, factor_address
 from drivers.modbus.output import Output, OutputWriter, Step
 from drivers.modbus.scan import BlockRead
+from drivers.modbus.scan_parts import ScanParts
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Response
 from drivers.modbus.wire.pdu import FunctionCode, Table
@@ -92,14 +94,33 @@ def read_case(parts: CompiledLink, contents: Mapping[str | int, RawData]) -> Rea
             read.decode_response(registers.data(block.table, block.start, block.count))
             quality = read.quality
             for position, column in enumerate(block.columns):
-                value_field = part.fields[column]
+                value_field = part.block_fields[column]
                 if registers.has(block.table, value_field.first, value_field.extent):
                     name = part.layout.points[column].tag
                     reading[name] = (
                         read.values[position],
                         quality if isinstance(quality, int) else quality[position],
                     )
+        _apply_guards(part, registers, reading)
     return reading
+
+
+def _apply_guards(part: ScanParts, registers: Registers, reading: Reading) -> None:
+    """Apply distant scale factors, and the expectations whose registers the case provides."""
+    for guard in part.guards:
+        table, start, count = guard.span.table, guard.span.start, guard.span.count
+        data = registers.data(table, start, count)
+        for column in guard.columns:
+            name, field = part.layout.points[column].tag, part.fields[column]
+            if name not in reading:
+                continue
+            if isinstance(guard, Expectation):
+                if registers.has(table, start, count) and guard.mismatch(data):
+                    reading[name] = None, MISMATCH
+            elif registers.has(table, factor_address(field), 1):
+                reading[name] = guard.decode(column, registers.data(table, field.start, field.count), data)
+            else:
+                del reading[name]
 
 
 def write_case(
@@ -131,7 +152,7 @@ def write_request_pdus(
 
     Raises ValueError with a user-facing message if the write is rejected.
     """
-    target = msgspec.structs.replace(target, verify_within_ns=0, attempts=1)
+    target = msgspec.structs.replace(target, verify_within_ns=0, attempts=1, expectations=())
     sent: list[bytes] = []
 
     async def send_request(step: Step) -> Response:

@@ -63,6 +63,15 @@ class Fields:
     def __iter__(self) -> Iterator[Field]:
         return map(self.__getitem__, range(len(self)))
 
+    def unscaled(self, columns: Iterable[int]) -> Fields:
+        """Return a copy in which these columns do not include their scale factors."""
+        codings, firsts = list(self.codings), list(self.firsts)
+        for column in columns:
+            field = self[column]
+            codings[column] = _coded(msgspec.structs.replace(field, start=0, scale=None))
+            firsts[column] = field.start
+        return Fields(tuple(codings), firsts)
+
 
 class Codings:
     """Converts tags to fields, and builds and validates each distinct coding once."""

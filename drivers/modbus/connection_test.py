@@ -6,6 +6,7 @@ from typing import Final
 
 from drivers.modbus.address import Address
 from drivers.modbus.config import ModbusDevice
+from drivers.modbus.guards import Expectation
 from drivers.modbus.link import SERIAL, SERIAL_FRAMING, ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
 from drivers.modbus.planner import Block
@@ -67,7 +68,9 @@ async def _test_device(test: ConnectionTest, client: OneShotClient, device: Devi
         model.unit, pdu.read(table, start=start, count=count), timeout_ns=timeout_ns
     )
     event, unit = exchange.event, f"unit {model.unit}"
-    if isinstance(event, Response):
+    if isinstance(event, Response) and (mismatch := await _mismatch(test, client, device, timeout_ns)):
+        steps.failed(f"{unit} responds, but {mismatch}")
+    elif isinstance(event, Response):
         steps.passed(f"{unit} returned {what} in {exchange.took_ns / 1e6:.0f} ms")
     elif not isinstance(event, ExceptionResponse):
         steps.failed(
@@ -81,6 +84,23 @@ async def _test_device(test: ConnectionTest, client: OneShotClient, device: Devi
         )
     else:
         steps.failed(f"{unit} rejected the read of {what}: {describe_read_rejection(event.code, table)}")
+
+
+async def _mismatch(test: ConnectionTest, client: OneShotClient, device: DeviceSpec, timeout_ns: int) -> str:
+    """Describe the first entry of `expect` that the device fails, without quoting it, or return ""."""
+    for scan in ScanCompiler(test.model, test.site.scans).compile(device, []):
+        for guard in scan.guards:
+            if not isinstance(guard, Expectation):
+                continue
+            if guard.obstacle:
+                return guard.mismatch(b"")
+            request = pdu.read(guard.span.table, start=guard.span.start, count=guard.span.count)
+            event = (await client.request(device_model(device).unit, request, timeout_ns=timeout_ns)).event
+            if not isinstance(event, Response):
+                return f"{guard.span} cannot be read to check that the map fits it ({guard.name})"
+            if guard.mismatch(event.data):
+                return f"the map does not fit it ({guard.name}): {guard.span} has other contents"
+    return ""
 
 
 def _first_block(test: ConnectionTest, device: DeviceSpec) -> Block | None:

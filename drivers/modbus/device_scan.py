@@ -22,6 +22,7 @@ from drivers.modbus.wire.pdu import ExceptionCode
 from gateway.client.device_health import DeviceHealth, SharedLinkState
 from gateway.config.models import Demote
 from gateway.core import quality as q
+from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.quality import Quality
 
@@ -150,6 +151,7 @@ class Scan:
         self.layout: Final = layout
         self.assembly: Final = Assembly(layout)
         self.parts: Final = LongScan()
+        self.guard_count = 0  # with guards, values are published only at the end of a run
         self.is_continuous = False  # has no period; periodic scans and commands take priority
         self.first_ns = 0  # monotonic time of the first response in this run; 0 if none yet
         self.is_loss_reported = False  # whether the sink has been notified that the values are lost
@@ -224,7 +226,7 @@ class Scan:
             if health.failures_in_row or not health.is_there:
                 health.answered()
             self._waiting -= 1
-            return _WAIT if self._waiting else _COMPLETE
+            return _WAIT if self._waiting else self._after_last_response()
         if isinstance(event, ExceptionResponse):
             return self._handle_exception(job, event.code, now_ns)
         if isinstance(event, Lost):
@@ -324,6 +326,10 @@ class Scan:
             return f"{self.layout.points[column].name}: address does not exist on the device"
         return ""
 
+    def apply_guards(self, batch: Batch) -> Batch:
+        """Correct the batch of a finished run according to the scan's guards; see `GuardedScan`."""
+        return batch
+
     def apply_plan(self) -> None:
         """Apply the updated read plan for the next run. Called after the batch has been built."""
         if self._has_learned:
@@ -413,7 +419,10 @@ class Scan:
 
     def _job_done(self) -> NextStep:
         self._waiting -= 1
-        return _WAIT if self._waiting else _COMPLETE
+        return _WAIT if self._waiting else self._after_last_response()
+
+    def _after_last_response(self) -> NextStep:
+        return _COMPLETE
 
     # Warnings that are logged once
 

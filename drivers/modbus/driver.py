@@ -96,7 +96,10 @@ class ModbusDriver:
             sink=sink,
             connections=self._connections,
             timeout_ns=timeout_ns,
-            reads_max=2 * sum(map(len, scans)),  # a tag can be in a scan and in a named read
+            # a tag can be in a scan and in a named read
+            reads_max=sum(
+                2 * len(scan.layout) + scan.guard_count for scan, _every, _offset in scans.values()
+            ),
             changed=self._set_timer,
             dropped=self._drop,
             renew=self._renew,

@@ -17,6 +17,8 @@ from drivers.modbus.config import ModbusDevice
 from drivers.modbus.decode import compile_block
 from drivers.modbus.driver import ModbusDriver
 from drivers.modbus.field import ORDERS, DataType, Field, Half
+from drivers.modbus.guarded_scan import GuardedScan
+from drivers.modbus.guards import factor_address
 from drivers.modbus.scale import AnyScale, ScalePower
 from drivers.modbus.scan import BlockRead
 from drivers.modbus.scan_parts import ScanParts
@@ -40,9 +42,10 @@ class _TagLocation(msgspec.Struct, frozen=True):
 
     part: ScanParts
     column: int
-    field: Field
+    field: Field  # a distant scale factor is moved to the end of the value
     table: Table
     unit: int
+    distant_factor: int | None = None  # the real address of such a scale factor
 
     @property
     def size(self) -> int:
@@ -90,7 +93,8 @@ def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> byte
             continue
         for read in scan.assembly.blocks:
             if location.column in read.columns and read.raw:
-                return _extract(read, location)
+                data = _extract(read, location)
+                return scan.guarded_data(location.column, data) if isinstance(scan, GuardedScan) else data
     return None
 
 
@@ -103,6 +107,8 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
     first = location.field.first
 
     def data_of(table: Table, start: int, count: int) -> bytes:
+        if data is not None and start == location.distant_factor:
+            return data[-2:]
         if data is None or table is not location.table or not 0 <= start - first < location.field.extent:
             raise ValueError(f"this write depends on {Address(table, start)}, which has not been read yet")
         if table.has_bits:
@@ -135,7 +141,11 @@ def _locate(parts: CompiledLink, device: str, tag: str) -> _TagLocation:
             model, owner = part.device.tags[tag].model, part.device.model
             assert isinstance(model, ModbusTag)
             assert isinstance(owner, ModbusDevice)
-            return _TagLocation(part, column, part.fields[column], model.at.table, owner.unit)
+            field, factor = part.fields[column], None
+            if field != part.block_fields[column]:
+                factor = factor_address(field)
+                field = msgspec.structs.replace(field, scale=ScalePower(field.start + field.count))
+            return _TagLocation(part, column, field, model.at.table, owner.unit, factor)
     raise ValueError(f"found no tag {device}/{tag}, expected a tag of link {parts.link.name}")
 
 
@@ -182,7 +192,10 @@ def _items(location: _TagLocation) -> str:
 def _describe_location(location: _TagLocation) -> str:
     value_field = location.field
     first = Address(location.table, value_field.first)
-    last = f" to {value_field.first + value_field.extent - 1}" if value_field.extent > 1 else ""
+    extent = location.part.block_fields[location.column].extent
+    last = f" to {value_field.first + extent - 1}" if extent > 1 else ""
+    if location.distant_factor is not None:
+        last += f" and {location.distant_factor}"
     return f"{first}{last} of unit {location.unit}"
 
 
@@ -208,8 +221,8 @@ def _describe_scale(scale: AnyScale, location: _TagLocation) -> str:
         return f"{factor} {'+' if shift > 0 else '-'} {abs(shift):.7g}" if shift else factor
     if isinstance(scale, ScaleTable):
         return f"a table of {len(scale.raw)} points"
-    assert isinstance(scale, ScalePower)
-    return f"{TIMES} 10 to the power stored in {Address(location.table, scale.register)}"
+    register = factor_address(location.part.fields[location.column])
+    return f"{TIMES} 10 to the power stored in {Address(location.table, register)}"
 
 
 def _number(number: float) -> str:

@@ -14,7 +14,6 @@ from gateway.core.scale import format_number, is_finite
 
 # the write limit of one request, so that any readable string is also writable
 STRING_REGISTERS_MAX: Final = 123
-EXTENT_MAX: Final = 125  # the read limit of one request; a value and its scale factor must fit in it
 BITS_MAX: Final = 64  # maximum length of a packed bit array
 
 
@@ -247,11 +246,6 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         if self.low is not None and self.high is not None and self.low > self.high:
             raise ValueError(f"range: found {self.low:g} to {self.high:g}, expected the lower end first")
         self.sentinels()
-        if self.extent > EXTENT_MAX and not self.of_coils:
-            raise ValueError(
-                f"scale: found its register {self.extent - self.count} registers away, expected both within "
-                f"one request of {EXTENT_MAX} registers"
-            )
 
     def _check_size_and_bits(self) -> None:
         if self.bit is not None and (self.type is not DataType.BOOL or not 0 <= self.bit <= 15):
@@ -287,7 +281,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def extent(self) -> int:
-        """The number of registers or bits from `first` that must be read in one request."""
+        """The number of registers or bits from `first` to the end of the value or its scale factor."""
         end = self.start + self.count
         if isinstance(self.scale, ScalePower):
             end = max(end, self.scale.register + 1)

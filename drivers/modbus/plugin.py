@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from gateway.config.kinds import DriverModels
     from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
+    from gateway.core.map_discovery import MapDiscovery
 
 
 class ModbusPlugin(DriverPlugin):
@@ -53,6 +54,11 @@ class ModbusPlugin(DriverPlugin):
         from drivers.modbus.browse.browser import ModbusBrowser
 
         return ModbusBrowser
+
+    def map_discoveries(self) -> dict[str, MapDiscovery]:
+        from drivers.modbus.sunspec.catalogue import SUNSPEC
+
+        return {"sunspec": SUNSPEC}
 
     def probe(self) -> click.Command:
         from drivers.modbus.tools.commands import probe

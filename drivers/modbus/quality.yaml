@@ -124,6 +124,10 @@ tools:
   serial line timing on a pseudo-terminal: {status: exempt, why: "a pseudo-terminal delivers bytes immediately; only the silent interval before a response is preserved"}
   scan: {status: done, proof: [tests/drivers/modbus/tools/test_survey.py, tests/drivers/modbus/tools/test_probe.py]}
   scan of registers that can only be read together: {status: todo, why: "the scan tries single addresses; if a device rejects a read of half a value, the value is found only within a block that the device returns in full"}
+  SunSpec discovery, compared with pysunspec2: {status: done, proof: [tests/drivers/modbus/test_sunspec.py, tests/console/test_device_catalogue.py]}
+  a map that does not fit gives no good value: {status: done, proof: [tests/drivers/modbus/test_guards.py]}
+  SunSpec sync groups and network addresses: {status: todo, why: "points that must be written in one request are read-only; ipaddr, ipv6addr and eui48 are skipped with a remark"}
+  parts of a slow scan with expect or distant scale factors: {status: todo, why: "its values are published together after the last check, with the time of the first response"}
   probe: {status: done, proof: [tests/drivers/modbus/tools/test_probe.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -11,6 +11,7 @@ from drivers.modbus import planner
 from drivers.modbus.block_decoder import BlockDecoder, block_decoder
 from drivers.modbus.columns import Codings, Fields
 from drivers.modbus.config import ModbusDevice
+from drivers.modbus.guards import Guard, distant_factors, expectations, guard_blocks
 from drivers.modbus.link import ModbusLink
 from drivers.modbus.planner import Block, Plan
 from drivers.modbus.tag import ModbusTag
@@ -21,6 +22,8 @@ from gateway.config.site import DeviceSpec, ScanClass, TagSpec
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 
+_Planned: TypeAlias = tuple[Plan, Fields, Fields, tuple[Guard, ...]]  # the last fields of `ScanParts`
+
 
 class ScanParts(msgspec.Struct, frozen=True):
     """One compiled scan class of one device: its read plan, period and layout."""
@@ -30,10 +33,17 @@ class ScanParts(msgspec.Struct, frozen=True):
     layout: Layout
     plan: Plan
     fields: Fields
+    block_fields: Fields  # the fields as the plan reads them: without distant scale factors
+    guards: tuple[Guard, ...]  # the expectations are last
+
+    @property
+    def requests(self) -> tuple[Block, ...]:
+        """All requests of one scan, including those for its guards."""
+        return (*self.plan.blocks, *guard_blocks(self.guards, self.plan.blocks))
 
     def get_decoder(self, block: Block) -> BlockDecoder:
         """Return the decoder for one of the scan's blocks."""
-        return block_decoder(self.fields, block)
+        return block_decoder(self.block_fields, block)
 
 
 def device_model(spec: DeviceSpec) -> ModbusDevice:
@@ -60,7 +70,7 @@ class ScanCompiler:
         """Yield the scans of a device, and add a problem for each one that cannot be planned."""
         model = device_model(device)
         options = self._options(model)
-        planned = per_template(device.tags, _plans, options, model.shift)
+        planned = per_template(device.tags, _plans, options, model.shift, repr(model.expect))
         for layout in scan_layouts(device, key=_sort_key):
             if layout.scan not in planned:
                 try:
@@ -82,8 +92,8 @@ class ScanCompiler:
             ),
         )
 
-    def _plan(self, device: DeviceSpec, layout: Layout, options: planner.Options) -> tuple[Plan, Fields]:
-        """Return the read plan and the fields of a layout. Raises ValueError if no plan is possible."""
+    def _plan(self, device: DeviceSpec, layout: Layout, options: planner.Options) -> _Planned:
+        """Return the plan, fields and guards of a layout. Raises ValueError if no plan is possible."""
         shift = device_model(device).shift
         tags = [tag_model(device.tags[name]) for name in layout.index]
         fields = self._codings.fields_of(tags, shift=shift)
@@ -92,11 +102,15 @@ class ScanCompiler:
             for name, tag, coded, first in rows:
                 if not 0 <= first <= ADDRESS_COUNT - coded.extent:
                     raise ValueError(f"{name} at {tag.at} shifted by {shift}, which is outside 0 to 65535")
-        return planner.make_plan(_Requested(tags, fields), options), fields
+        factors = distant_factors(tags, fields, options)
+        distant = [column for group in factors for column in group.columns]
+        block_fields = fields.unscaled(distant) if distant else fields
+        guards = (*factors, *expectations(device_model(device), tags, options))
+        return planner.make_plan(_Requested(tags, block_fields), options), fields, block_fields, guards
 
 
-def _plans(_specs: object, _options: planner.Options, _shift: int) -> dict[str, tuple[Plan, Fields]]:
-    """Return an empty cache of plans by scan class, for devices with the same tags, options and shift."""
+def _plans(_specs: object, _options: planner.Options, _shift: int, _expect: str) -> dict[str, _Planned]:
+    """Return an empty cache of plans by scan class, for devices with the same tags and settings."""
     return {}
 
 

@@ -166,7 +166,8 @@ class Scanning:
         """Read some columns. Their requests overtake a slow scan; a quick scan is simply repeated."""
         is_slow = scan.took_ns > PART_NS or 0 < scan.started_ns < now_ns - PART_NS
         blocks = [block for block in scan.assembly.blocks if not columns.isdisjoint(block.columns)]
-        if is_slow and blocks and not (scan.is_loss_reported or scan.aborted or self._sink.is_blocked()):
+        needs_run = scan.guard_count or scan.is_loss_reported or scan.aborted
+        if is_slow and blocks and not (needs_run or self._sink.is_blocked()):
             self._queue_named(scan, blocks)
         else:
             self.read_again(scan, now_ns)
@@ -213,7 +214,8 @@ class Scanning:
             return
         scan = job.scan
         verdict, parts = scan.handle_result(job, event, now_ns), scan.parts
-        if (parts.since_ns or not verdict.is_complete) and event.__class__ is Response and not scan.aborted:
+        is_part = (parts.since_ns or not verdict.is_complete) and not scan.guard_count
+        if is_part and event.__class__ is Response and not scan.aborted:
             if not parts.held or now_ns - parts.since_ns > PART_NS:
                 self._publish_held(scan)
                 parts.since_ns = event.received_ns
@@ -279,6 +281,8 @@ class Scanning:
         first_ns = parts.since_ns if parts.held else now_ns if parts.published else scan.first_ns or now_ns
         received_ns = self._clock.wall_ns() - (self._clock.monotonic_ns() - first_ns)
         batch = scan.assembly.batch(received_ns=received_ns, monotonic_ns=first_ns)
+        if scan.guard_count:
+            batch = scan.apply_guards(batch)
         scan.apply_plan()
         scan.is_loss_reported = False
         self.points_read += len(batch.values)

@@ -8,6 +8,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from drivers.modbus.guards import Expectation
 from drivers.modbus.output import (
     READ_BACK_WAIT_S,
     BitWrite,
@@ -18,6 +19,7 @@ from drivers.modbus.output import (
     Step,
     outcome_of,
 )
+from drivers.modbus.requests import Reply
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import (
     Response,
@@ -77,6 +79,7 @@ class WriteTarget(msgspec.Struct, frozen=True, kw_only=True):
     # if set, `encode` and `decode` come from the target for the current exponent
     by_power: ByPower | None = None
     attempts: int = 1  # maximum number of writes; retried only if a readback shows no effect
+    expectations: tuple[Expectation, ...] = ()  # checked before each command
 
     def steps(self, value: Value, action: Action = SET) -> Steps:
         """Prepare the steps to write `value`. Raises ValueError with a "found X, expected Y" message."""
@@ -103,6 +106,13 @@ class WriteTarget(msgspec.Struct, frozen=True, kw_only=True):
         return pdu.read(self.table, start=self.start, count=self.count)
 
 
+def _failed_read(command: Command, event: Reply, subject: str) -> CommandResult:
+    """Return the result of a command that was not written because a preceding read failed."""
+    failure = outcome_of(event)
+    outcome = Outcome.EXPIRED if failure[0] is Outcome.EXPIRED else Outcome.REJECTED
+    return command.result(outcome, f"cannot read {subject}: {failure[1]}")
+
+
 class Steps:
     """The execution of one write command on one target."""
 
@@ -126,6 +136,8 @@ class Steps:
         had no effect.
         """
         send_request = writer.send_request
+        if self._target.expectations and (rejection := await self._check_device(command, send_request)):
+            return rejection
         if self._target.by_power is not None:
             failure = await self._read_scale_factor(command, send_request, self._target.by_power)
             if failure is not None:
@@ -156,6 +168,20 @@ class Steps:
         on_sent()
         return await self._verify(command, send_request, writer.clock)
 
+    async def _check_device(self, command: Command, send_request: SendRequest) -> CommandResult | None:
+        """Read the registers of `expect`. Return a failure result, or None if they match."""
+        for expectation in self._target.expectations:
+            span, data = expectation.span, b""
+            if not expectation.obstacle:
+                request = pdu.read(span.table, start=span.start, count=span.count)
+                event = await send_request(self._step(request, command.deadline_monotonic_ns))
+                if not isinstance(event, Response):
+                    return _failed_read(command, event, f"{span} to check that the map fits the device")
+                data = event.data
+            if reason := expectation.mismatch(data):
+                return command.result(Outcome.REJECTED, reason)
+        return None
+
     async def _read_scale_factor(
         self, command: Command, send_request: SendRequest, by: ByPower
     ) -> CommandResult | None:
@@ -163,9 +189,7 @@ class Steps:
         request = pdu.read(self._target.table, start=by.register, count=1)
         event = await send_request(self._step(request, command.deadline_monotonic_ns))
         if not isinstance(event, Response):
-            outcome = outcome_of(event)[0]
-            outcome = Outcome.EXPIRED if outcome is Outcome.EXPIRED else Outcome.REJECTED
-            return command.result(outcome, f"cannot read the scale factor: {outcome_of(event)[1]}")
+            return _failed_read(command, event, "the scale factor")
         power = by.read(event.data)
         if power is None:
             raw_factor = int.from_bytes(event.data, "big")

@@ -12,6 +12,7 @@ import msgspec
 from drivers.modbus import decode, encode, field
 from drivers.modbus.columns import moved
 from drivers.modbus.config import ModbusDevice
+from drivers.modbus.guards import Expectation
 from drivers.modbus.output import BitWrite, Output, WriteFunction
 from drivers.modbus.scale import POWER_MAX, ScalePower
 from drivers.modbus.scan_parts import ScanParts, device_model, tag_model
@@ -73,7 +74,13 @@ class WriteTargets:
         model = tag_model(part.device.tags[tag])
         if model.write is None:
             return None
-        target = _target(device_model(part.device), model, part.fields[part.layout.index[tag]])
+        column = part.layout.index[tag]
+        target = msgspec.structs.replace(
+            _target(device_model(part.device), model, part.fields[column]),
+            expectations=tuple(
+                guard for guard in part.guards if isinstance(guard, Expectation) and column in guard.columns
+            ),
+        )
         self._cache[device, tag] = target
         return target
 

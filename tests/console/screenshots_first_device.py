@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from tests.console.api_client import PASSWORD
 from tests.console.first_run import ADDRESS, first_run
-from tests.console.form_rig import fill, run_test, save
+from tests.console.form_rig import choose_device, fill, run_test, save
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
 from tests.peers import mosquitto
 
@@ -32,6 +32,7 @@ def first_device(page: Any, folder: Path) -> Iterator[str]:
         page.click("button.main")
 
         page.click("#first-steps a:has-text('Add a device')")
+        choose_device(page)
         fill(page, {"name": "meter", "link.host": f"127.0.0.1:{port}"})
         assert run_test(page)[0] == "passed"
         yield "add-device"

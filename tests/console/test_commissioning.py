@@ -10,26 +10,13 @@ import pytest
 from tests.console.api_client import PASSWORD
 from tests.console.first_device import broker, meter
 from tests.console.first_run import ADDRESS, first_run
-from tests.console.form_rig import apply_draft, fill, run_test, save
+from tests.console.form_rig import COUNT_SCREENS, apply_draft, choose_device, fill, run_test, save
 from tests.features.alarms.notifications.mail_rig import ANNA, serving
 from tests.system.listeners import PahoListener
 from tests.system.waiting import until
 
 __all__ = ["broker", "meter"]
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
-# A screen is a page or a dialog in which the user enters or decides something. Following a link or opening a
-# dialog leads to the next screen, and is not one itself.
-COUNT_SCREENS = """
-for (const type of ["input", "click"]) addEventListener(type, ({ target }) => {
-  const dialog = target.closest("dialog");
-  if (type === "click" && !target.closest("button")) return; // Playwright repeats a click that misses
-  if (!dialog && type === "click" && target.closest("a, [data-form], #draft-review, #pin")) return;
-  const screen = dialog ?? document.body;
-  const title = screen.querySelector(dialog ? "h2" : "h1").firstChild.textContent.trim();
-  if (!screen.isCounted) countScreen(title);
-  screen.isCounted = true;
-}, true);
-"""
 
 
 @pytest.fixture
@@ -55,7 +42,7 @@ def page(site, chromium):
     assert not errors, errors
 
 
-def test_a_float_reaches_the_broker_in_five_screens_and_a_mail_and_a_dashboard_in_ten(
+def test_a_float_reaches_the_broker_in_six_screens_and_a_mail_and_a_dashboard_in_eleven(
     site,
     page,
     meter,
@@ -72,6 +59,7 @@ def test_a_float_reaches_the_broker_in_five_screens_and_a_mail_and_a_dashboard_i
     try:
         screens.append("Overview")  # the user chooses a card
         page.click("#first-steps a:has-text('Add a device')")
+        choose_device(page)
         fill(page, {"name": "meter", "link.host": f"127.0.0.1:{meter}"})
         assert run_test(page)[0] == "passed"
         save(page)
@@ -93,7 +81,7 @@ def test_a_float_reaches_the_broker_in_five_screens_and_a_mail_and_a_dashboard_i
     finally:
         listener.close()
     assert json.loads(message.payload)["v"] == 230.5
-    assert screens == ["Overview", "Add device", "Find tags", "Add uplink", "Review changes"]
+    assert screens == ["Overview", "Add device", "Add device", "Find tags", "Add uplink", "Review changes"]
 
     with serving() as (mailbox, smtp_port):
         page.click("button:text('Add recipient')")
@@ -119,7 +107,7 @@ def test_a_float_reaches_the_broker_in_five_screens_and_a_mail_and_a_dashboard_i
     page.goto(dashboard)
     page.wait_for_selector("#tiles [data-reading].good .value:has-text('230.5')")
     screens.append("the dashboard")
-    assert len(screens) <= 10, ", ".join(screens)
+    assert len(screens) <= 11, ", ".join(screens)
     assert not [url for url in visited if "/configuration" in url]
     written = iter(file.read_text().splitlines())
     assert all(line in written for line in delivered)  # in their order, with all comments

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.console.form_rig import FORM
+from tests.console.form_rig import FORM, choose_device
 from tests.system.waiting import until
 
 pytestmark = pytest.mark.interop
@@ -28,6 +28,7 @@ def test_controls_are_disabled_until_their_script_has_run(open_page):
     assert button.is_disabled()
     release()
     button.click()
+    choose_device(page)
     page.wait_for_selector(FORM)
 
 
@@ -78,6 +79,7 @@ def test_a_refresh_waits_briefly_for_a_pressed_button(open_page, is_released):
 
 def test_a_form_opens_right_after_another_has_closed(open_page):
     page = open_page("erik", "devices?add=device")
+    choose_device(page)
     page.wait_for_selector(FORM)
     page.evaluate("""() => {
       document.getElementById("entry-form").close();

@@ -14,14 +14,14 @@ from drivers.modbus.browse.interpretations import (
     interpretation_of,
     is_plausible,
 )
-from drivers.modbus.browse.ranges import Block, Cause, Failure, RangeReader
+from drivers.modbus.browse.ranges import Block, Cause, Failure, RangeReader, read_result
 from drivers.modbus.driver import ModbusDriver
 from drivers.modbus.link import SERIAL_FRAMING, ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
 from drivers.modbus.requests import Reply
 from drivers.modbus.scan_parts import device_model, tag_model
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import ExceptionResponse, Lost, Mismatched, Response, TimedOut
+from drivers.modbus.wire.client import Lost
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.client.browsing import raise_first
@@ -39,7 +39,6 @@ from gateway.core.errors import ConfigError, LinkError
 from gateway.core.quality import GOOD
 
 COUNT_MAX: Final = 10_000
-_OF_ADDRESS: Final = frozenset({2, 3, 4})  # exception codes with which devices reject an address or a size
 _DISCONNECTS: Final = Failure(
     Cause.DEVICE,
     "the device closes the running link's connection on this request, so it is not repeated: "
@@ -132,14 +131,19 @@ class ModbusBrowser:
 
     def _reader(self, table: Table, start: int, end: int) -> RangeReader:
         if self._range is None or self._range[0] != (table, start, end):
-            device, link = self._device, self._link
-            bits, registers = device.max_bits or link.max_bits, device.max_registers or link.max_registers
-            size_max = bits if table.has_bits else registers
-            reader = RangeReader(partial(self._read, table), start, end, size_max=size_max, clock=self._clock)
+            bits_max = self._device.max_bits or self._link.max_bits
+            size_max = bits_max if table.has_bits else self.registers_max
+            reader = RangeReader(partial(self.read, table), start, end, size_max=size_max, clock=self._clock)
             self._range, self._disconnects_link = ((table, start, end), reader), False
         return self._range[1]
 
-    async def _read(self, table: Table, start: int, count: int) -> bytes | Failure:
+    @property
+    def registers_max(self) -> int:
+        """The number of registers that one request may read."""
+        return self._device.max_registers or self._link.max_registers
+
+    async def read(self, table: Table, start: int, count: int) -> bytes | Failure:
+        """Send one read request, with the device's `shift` and `forbid` applied."""
         if self._disconnects_link:
             return _DISCONNECTS
         start += self._device.shift
@@ -149,22 +153,10 @@ class ModbusBrowser:
             if span.table is table and span.first < start + count and start <= span.last:
                 return Failure(Cause.ADDRESS, "not read: the device's forbid lists it")
         reply = await self._request(pdu.read(table, start=start, count=count))
-        if isinstance(reply, Response):
-            return reply.data
-        if isinstance(reply, ExceptionResponse):
-            cause = Cause.ADDRESS if reply.code in _OF_ADDRESS else Cause.DEVICE
-            return Failure(cause, pdu.describe_exception(reply.code))
-        if isinstance(reply, Mismatched):
-            return Failure(Cause.TIMEOUT, f"found {reply.found}, expected {reply.expected}")
-        if reply is None:
-            return Failure(Cause.DEVICE, "not sent: the running link is busy")
-        if isinstance(reply, Lost):
-            if reply.was_sent and isinstance(self._connection, ModbusDriver):  # which has retried it once
-                self._disconnects_link = True
-                return _DISCONNECTS
-            return Failure(Cause.TIMEOUT, "the connection was closed without a response")
-        assert isinstance(reply, TimedOut)  # a read is never broadcast
-        return Failure(Cause.TIMEOUT, reply.describe(f"{self._link.timeout_ns / 1e9:g} s"))
+        if isinstance(reply, Lost) and reply.was_sent and isinstance(self._connection, ModbusDriver):
+            self._disconnects_link = True  # the driver has retried it once
+            return _DISCONNECTS
+        return read_result(reply, self._link.timeout_ns)
 
     async def _request(self, request: bytes) -> Reply:
         connection, unit = self._connection, self._device.unit

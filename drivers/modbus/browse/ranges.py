@@ -6,11 +6,15 @@ import enum
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, TypeAlias
 
+from drivers.modbus.requests import Reply
+from drivers.modbus.wire import pdu
+from drivers.modbus.wire.client import ExceptionResponse, Lost, Mismatched, Response, TimedOut
 from gateway.core.clock import Clock
 
 EXPLORE_NS: Final = 1_500_000_000  # time that one `read` spends on finding holes; the next call continues
 REEXPLORE_NS: Final = 60_000_000_000  # interval at which holes are tried again
 PAUSE_FACTOR: Final = 10  # after timeouts, the line is left to the other devices for this many times as long
+_OF_ADDRESS: Final = frozenset({2, 3, 4})  # exception codes with which devices reject an address or a size
 _OVERLAP: Final = 4  # registers that adjacent blocks share, so that a 64-bit value is within one response
 
 
@@ -27,6 +31,23 @@ class Failure(NamedTuple):
 
     cause: Cause
     reason: str
+
+
+def read_result(reply: Reply, timeout_ns: int) -> bytes | Failure:
+    """Return the data of a reply to a read request, or the reason why it has none."""
+    if isinstance(reply, Response):
+        return reply.data
+    if isinstance(reply, ExceptionResponse):
+        cause = Cause.ADDRESS if reply.code in _OF_ADDRESS else Cause.DEVICE
+        return Failure(cause, pdu.describe_exception(reply.code))
+    if isinstance(reply, Mismatched):
+        return Failure(Cause.TIMEOUT, f"found {reply.found}, expected {reply.expected}")
+    if reply is None:
+        return Failure(Cause.DEVICE, "not sent: the running link is busy")
+    if isinstance(reply, Lost):
+        return Failure(Cause.TIMEOUT, "the connection was closed without a response")
+    assert isinstance(reply, TimedOut)  # a read is never broadcast
+    return Failure(Cause.TIMEOUT, reply.describe(f"{timeout_ns / 1e9:g} s"))
 
 
 class Block(NamedTuple):

@@ -48,6 +48,31 @@ _TABLE_OPTIONS: Final = (
     ),
 )
 
+_SUNSPEC_OPTIONS: Final = (
+    click.Option(["--unit-id"], type=click.IntRange(0, 255), help="sunspec: the unit ID. Default: 1."),
+    click.Option(
+        ["--device-name"],
+        metavar="NAME",
+        help="sunspec: the name of the device. Default: its maker and model.",
+    ),
+    click.Option(
+        ["--models"],
+        metavar="LIST",
+        help="sunspec: all, or a list such as measurements,controls,120. Default: measurements.",
+    ),
+    click.Option(
+        ["--writable-models"],
+        metavar="LIST",
+        help="sunspec: the models whose settings accept commands, such as controls or 123. Default: none.",
+    ),
+    click.Option(
+        ["--modbus-transport"],
+        metavar="NAME",
+        help="sunspec: the transport. Default: tcp, or rtu for a serial port.",
+    ),
+    click.Option(["--modbus-serial"], metavar="SETTINGS", help="sunspec: serial settings, such as 9600-8N1."),
+)
+
 FORMATS: Final = (
     ImportFormat(
         name="csv", note="also Excel workbooks", read=_reader("table.importer"), options=_TABLE_OPTIONS
@@ -56,4 +81,11 @@ FORMATS: Final = (
     ImportFormat(name="thingsboard", read=_reader("thingsboard")),
     ImportFormat(name="homeassistant", read=_reader("homeassistant")),
     ImportFormat(name="wb-mqtt-serial", read=_reader("wirenboard")),
+    ImportFormat(
+        name="sunspec",
+        note="FILE is the host or serial port of a device",
+        read=_reader("sunspec"),
+        options=_SUNSPEC_OPTIONS,
+        asks_device=True,
+    ),
 )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any, Final
 
@@ -20,14 +20,24 @@ from gateway.api.browse.bodies import (
     page_view,
     validated,
 )
+from gateway.api.browse.catalogue import (
+    DeviceCatalogue,
+    DiscoveredMap,
+    MapRequest,
+    device_catalogue,
+    discovered_map,
+    discoveries_of,
+)
 from gateway.api.browse.files import imported_tags
 from gateway.api.browse.preparation import Prepared, RunningGateway, prepare
 from gateway.api.browse.session import BrowseSession, closed_error
 from gateway.api.management.parts import ManagementParts
 from gateway.api.management.proposals import Proposals
-from gateway.api.ports import Devices, Ports
+from gateway.api.ports import Configuration, Devices, Ports
 from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import Route
+from gateway.config.editing.operations import Operation
+from gateway.config.load import ConfigErrors
 from gateway.core.role import Role
 from gateway.pipeline.plan.plugins import drivers_with
 
@@ -94,6 +104,23 @@ class BrowseResource:
                 "Get the tags that an import job has read from a file.",
                 gives=ImportedTags,
             ),
+            Route(
+                method="GET",
+                path="/device-types",
+                role=Role.ENGINEER,
+                handle=self._catalogue,
+                summary="List the device maps, and the kinds of devices whose map can be discovered.",
+                gives=DeviceCatalogue,
+            ),
+            Route(
+                method="POST",
+                path="/device-types/discover",
+                role=Role.ENGINEER,
+                handle=self._discover,
+                summary="Read the map of a device of your draft, after further operations. Nothing is saved.",
+                body=MapRequest,
+                gives=DiscoveredMap,
+            ),
         )
 
     def end_all(self) -> None:
@@ -110,20 +137,55 @@ class BrowseResource:
     async def _list(self, _request: Request) -> Response:
         return json_response(BrowseDrivers(drivers=await self._worker.run(lambda: drivers_with("browse"))))
 
+    async def _catalogue(self, _request: Request) -> Response:
+        main_file = self._ports.host(Configuration).main_file
+        return json_response(await self._worker.run(lambda: device_catalogue(main_file)))
+
+    async def _discover(self, request: Request) -> Response:
+        caller, body = request.caller, request.json(MapRequest)
+        try:
+            view = await self._open_session(caller, body.device, body.operations, body.secrets)
+        except ApiError as error:
+            if not isinstance(cause := error.__cause__, ConfigErrors):
+                raise
+            faults = await self._proposals.faults(caller, body.operations, body.secrets, cause.errors)
+            raise ApiError(422, f"nothing was read: {faults[0].text}", faults=faults) from error
+        if view.unavailable:
+            raise ApiError(409, view.unavailable)
+        session = self._sessions[view.id]
+        try:
+            discovery = (await self._worker.run(lambda: discoveries_of(view.driver))).get(body.discovery)
+            if discovery is None:
+                raise ApiError(404, f"{view.driver} has no discovery {body.discovery}", field="discovery")
+            # The configuration may never contain this peer.
+            await self._parts.audit.change(caller, "discover-map", f"{body.device} at {view.peer}")
+            draft = await session.call(lambda browser: discovery.read(browser, body.writable))
+        finally:
+            await session.close()
+        return json_response(discovered_map(draft))
+
     async def _open(self, request: Request) -> Response:
-        caller, device = request.caller, request.json(NewBrowse).device
+        return json_response(await self._open_session(request.caller, request.json(NewBrowse).device))
+
+    async def _open_session(
+        self,
+        caller: Caller,
+        device: str,
+        operations: Sequence[Operation] = (),
+        secrets: Mapping[str, str] | None = None,
+    ) -> BrowseView:
         self._require_capacity()
         await self._parts.audit.change(caller, "browse", device)
         ports, files, is_started = self._ports, ExitStack(), False
         try:
             reloads = self._reloads
-            proposal = await self._proposals.build(caller)
+            proposal = await self._proposals.build(caller, operations, secrets)
             running = RunningGateway(
                 site=ports.site(), driver_of_link=ports.host(Devices).driver_of_link, clock=ports.clock
             )
             prepared = await self._worker.run(lambda: prepare(device, proposal, running, files))
             if prepared.browser is None:
-                return json_response(prepared.view)
+                return prepared.view
             await self._free_wire(caller, prepared)
             self._require_capacity()
             if reloads != self._reloads:
@@ -131,7 +193,7 @@ class BrowseResource:
             session = BrowseSession(prepared.browser, user=caller.issuer, device=device, wire=prepared.wire)
             self._start(session, files)
             is_started = True
-            return json_response(msgspec.structs.replace(prepared.view, id=session.id))
+            return msgspec.structs.replace(prepared.view, id=session.id)
         finally:
             if not is_started:  # the worker runs this after `prepare`, even if the client has disconnected
                 ports.supervisor.launch("browse clean-up", self._remove_files(files))

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import secrets
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import Any, Final, TypeAlias, TypeVar
 
 from gateway.api.request import ApiError
 from gateway.core.browse import BrowsePage, BrowseQuery, Browser
@@ -17,11 +17,13 @@ _log = logging.getLogger("gateway.management")
 # Limit (Console): Time without a request after which "Find tags" closes its connection to the device.
 # Beyond: The page reconnects when it is used again.
 IDLE_S: Final = 30.0
-# Limit (Console): Time for a driver to return one page of "Find tags".
+# Limit (Console): Time for a driver to return one page of "Find tags", or to discover a map.
 # Beyond: 504, and the connection is closed.
 PAGE_S: Final = 25.0
 CLOSE_S: Final = 3.0
 _WAITING_MAX: Final = 8
+_T = TypeVar("_T")
+_Read: TypeAlias = Callable[[Browser], Awaitable[_T]]
 
 
 class BrowseSession:
@@ -34,8 +36,8 @@ class BrowseSession:
         self.user: Final = user
         self.device: Final = device
         self.wire: Final = wire
-        self._requests: Final[asyncio.Queue[tuple[BrowseQuery, asyncio.Future[BrowsePage | ApiError]]]] = (
-            asyncio.Queue(_WAITING_MAX)
+        self._requests: Final[asyncio.Queue[tuple[_Read[Any], asyncio.Future[Any]]]] = asyncio.Queue(
+            _WAITING_MAX
         )
         self._serving: asyncio.Task[None] | None = None
         self._closed: Final = asyncio.Event()
@@ -73,12 +75,16 @@ class BrowseSession:
 
     async def page(self, query: BrowseQuery) -> BrowsePage:
         """Return a page from the driver. Raises `ApiError`."""
+        return await self.call(lambda browser: browser.page(query))
+
+    async def call(self, read: _Read[_T]) -> _T:
+        """Return the result of `read(browser)`, after the earlier requests. Raises `ApiError`."""
         if self.is_ending:
             raise closed_error()
         if self._requests.full():
             raise ApiError(429, "too many pages are waiting for the device", headers=(("Retry-After", "1"),))
-        future: asyncio.Future[BrowsePage | ApiError] = asyncio.get_running_loop().create_future()
-        self._requests.put_nowait((query, future))
+        future: asyncio.Future[_T | ApiError] = asyncio.get_running_loop().create_future()
+        self._requests.put_nowait((read, future))
         result = await future
         if isinstance(result, ApiError):
             raise result
@@ -88,19 +94,19 @@ class BrowseSession:
         while not self.is_ending:
             try:
                 async with asyncio.timeout(IDLE_S):
-                    query, future = await self._requests.get()
+                    read, future = await self._requests.get()
             except TimeoutError:
                 return
             try:
                 if not future.done():
-                    _resolve(future, await self._page(query))
+                    _resolve(future, await self._call(read))
             finally:
                 _resolve(future, closed_error())
 
-    async def _page(self, query: BrowseQuery) -> BrowsePage | ApiError:
+    async def _call(self, read: _Read[_T]) -> _T | ApiError:
         try:
             async with asyncio.timeout(PAGE_S):
-                return await self.browser.page(query)
+                return await read(self.browser)
         except GatewayError as error:
             return ApiError(502, str(error))
         except TimeoutError:
@@ -117,6 +123,6 @@ def closed_error() -> ApiError:
     return ApiError(404, "this browse session has ended")
 
 
-def _resolve(future: asyncio.Future[BrowsePage | ApiError], result: BrowsePage | ApiError) -> None:
+def _resolve(future: asyncio.Future[_T | ApiError], result: _T | ApiError) -> None:
     if not future.done():
         future.set_result(result)

@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from drivers.modbus.address import Address
 from drivers.modbus.config import ModbusDevice
 from drivers.modbus.field import DataType, Field
 from drivers.modbus.scale import ScalePower
@@ -115,9 +116,19 @@ def _items(device: DeviceSpec, model: ModbusDevice, *, seed: int, start_ns: int)
             key = (tag.at.table, field.scale.register)
             powers[key] = max(powers.get(key, _POWERS[0]), _power(point, field, seed=seed))
         entries.append((tag.at.table, point, field))
+    expected = {
+        (entry.at.table, entry.at.offset + index): allowed[-1]
+        for entry in filter(None, model.expect.values())
+        for index, allowed in enumerate(entry.allowed)
+    }
+    for key in expected.keys() & powers.keys():
+        powers[key] = int.from_bytes(expected.pop(key).to_bytes(2), signed=True)
     items: list[Item] = []
     tagged_factors: set[tuple[Table, int]] = set()
     for table, point, field in entries:
+        if field.type is DataType.UINT16 and field.scale is None and (table, field.start) in expected:
+            items.append(Item(point, table, field, _constant(expected.pop((table, field.start)))))
+            continue
         power = powers.get((table, field.start))
         if power is not None:  # the tag is itself a scale factor
             tagged_factors.add((table, field.start))
@@ -132,6 +143,9 @@ def _items(device: DeviceSpec, model: ModbusDevice, *, seed: int, start_ns: int)
         items.append(Item(point, table, field, motion))
     for table, register in powers.keys() - tagged_factors:
         items.append(_scale_factor_item(device.name, table, register, powers[table, register]))
+    for (table, register), word in expected.items():
+        point = Point(device=device.name, tag=f"expected at {Address(table, register)}", type=ValueType.INT)
+        items.append(Item(point, table, Field(type=DataType.UINT16, start=register), _constant(word)))
     return items
 
 

@@ -1,0 +1,86 @@
+"""The list of device types, and a SunSpec inverter from its address to a dashboard."""
+
+import pytest
+
+from tests.console.form_rig import (
+    COUNT_SCREENS,
+    FORM,
+    apply_draft,
+    choose_device,
+    control,
+    error_at,
+    fill,
+    run_test,
+    save,
+)
+from tests.console.page_rig import FIND, SCRIPT
+from tests.drivers.modbus.sunspec_devices import inverter, serve
+
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
+MAKER = "<i>Süd</i>"
+SEARCH = "#device-catalogue input"
+
+
+@pytest.fixture
+def host():
+    with serve(inverter(MAKER)) as port:
+        yield f"127.0.0.1:{port}"
+
+
+def audit(page):
+    page.evaluate(SCRIPT.read_text())
+    assert page.evaluate(FIND) == []
+
+
+def test_an_inverter_from_its_address_to_a_dashboard_in_four_screens(open_page, console, host):
+    page, screens = open_page("erik", "devices"), []
+    page.expose_function("countScreen", lambda title: screens.append(title))  # noqa: PLW0108 - not a builtin
+    page.add_init_script(COUNT_SCREENS)
+    page.goto("devices?add=device")
+    page.wait_for_selector(SEARCH)
+    audit(page)
+    page.fill(SEARCH, "toaster")
+    page.wait_for_selector("text=No known device matches")
+    page.fill(SEARCH, "sma inverter")
+    page.keyboard.press("Enter")
+
+    fill(page, {"name": "roof", "link.host": host, "unit": "300"})
+    page.click(f"{FORM} button.main")
+    assert "255" in error_at(page, "unit")
+    fill(page, {"unit": "1", "writable": True})
+    page.click("button:text-is('Read the device')")
+    page.wait_for_selector("#discovered-map .notice:has-text('writable')")
+    fill(page, {"writable": False})
+    page.click("button:text-is('Read the device')")
+    assert MAKER in page.inner_text("#discovered-map .notice:has-text('all read-only')")
+    audit(page)
+    save(page)
+
+    page.wait_for_url("**/devices/roof")
+    apply_draft(page)
+    page.click("#device-dashboard")
+    page.wait_for_selector("#tiles [data-reading].good .value:text-matches('^3,?680')")
+    assert screens == ["Add device", "Add SunSpec device", "Review changes", "roof"]
+
+    client, body = console.client("erik"), {"discovery": "sunspec", "device": "roof"}
+    through_link = client("POST", "device-types/discover", body).json
+    assert through_link["template"]["tags"]["operating-state"]["enum"]["4"] == "mppt"
+    assert client("POST", "device-types/discover", {**body, "discovery": "other"}).code == 404
+    other = client("POST", "device-types/discover", {**body, "device": "oven"})
+    assert (other.code, "no SunSpec marker" in other.json["detail"]) == (502, True)
+
+    page.goto("devices?add=device")
+    choose_device(page, f"use:{through_link['name']}")
+    assert control(page, "use").input_value() == through_link["name"]
+
+
+def test_a_known_device_fills_in_the_form_and_the_test_checks_its_map(open_page, host):
+    page = open_page("erik", "devices?add=device")
+    choose_device(page, "use:ups-mib")
+    assert control(page, "driver").input_value() == "snmp"
+    page.goto("devices?add=device")
+    choose_device(page, "use:sunspec-inverter")
+    fill(page, {"name": "shed", "link.host": host})
+    outcome, text = run_test(page)
+    assert outcome == "failed"
+    assert "the map does not fit it (inverter-model)" in text
