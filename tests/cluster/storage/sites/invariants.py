@@ -181,8 +181,24 @@ def only_deletions_delete(history: History) -> Iterator[str]:
             older = history.find_write(write.key, stored.value)
             if older is None or older not in write.ancestors or _is_retried_step(history, older, write):
                 continue
-            if not _is_chosen_unaware(history, older, write):
+            if not _is_chosen_unaware(history, older, write) and not _is_equal_sum(history, older, write):
                 yield f"{site} ends with {stored.value[:70]!r}, which the {write} replaced"
+
+
+def _is_equal_sum(history: History, older: Write, write: Write) -> bool:
+    """Return whether the additions that a deletion had not seen happen to total the value of `older`."""
+    if write.rule is None or write.rule.both_changed != "sum" or not (older.value or b"").isdigit():
+        return False
+    writes = [other for other in history.writes if other.key == write.key]
+    return any(
+        int(concurrent.value) - int(seen.value) == int(older.value)
+        for deletion in writes
+        if deletion.value is None and (deletion is write or write in deletion.ancestors)
+        for seen in deletion.ancestors
+        for concurrent in writes
+        if concurrent not in deletion.ancestors and deletion not in concurrent.ancestors
+        if (seen.value or b"").isdigit() and (concurrent.value or b"").isdigit()
+    )
 
 
 def _was_made_private(history: History, write: Write) -> bool:

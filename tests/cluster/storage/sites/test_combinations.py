@@ -91,6 +91,7 @@ def test_invariants_hold_for_a_covering_sample(seed: int) -> None:
         pytest.param(23042, id="a site merges a key before its own rule has keep"),
         pytest.param(24167, id="a private value replaces an unsent deletion"),
         pytest.param(50788, id="a backup holds a step that was undone and retried"),
+        pytest.param(55134, id="the additions that survive a deletion total an earlier value"),
         pytest.param(3808, id="one lost renewal does not end the lease"),
     ],
 )
