@@ -136,14 +136,21 @@ class NamespaceSite:
 
     def rows(self, device):
         """Return the values of a device in the database."""
+        if not self.database.query("SELECT 1 WHERE to_regclass('gateway.readings') IS NOT NULL"):
+            return []
         query = "SELECT value FROM gateway.readings WHERE gateway = 'north' AND device = $1"
         return [value for (value,) in self.database.query(query, device)]
 
-    def command(self, device, value):
-        """Send a command whose id is derived from its value, and return the reply."""
-        start, identity = len(self.replies), f"{device}-{value}"
+    def send(self, device, value):
+        """Send a command, and return its id, which is derived from its value."""
+        identity = f"{device}-{value}"
         payload = json.dumps({"v": value, "id": identity}).encode()
         self.client.publish(f"set/{device}/setpoint", payload, timeout_s=WITHIN_S)
+        return identity
+
+    def command(self, device, value):
+        """Send a command, and return the reply."""
+        start, identity = len(self.replies), self.send(device, value)
         return self.until(
             lambda: [r for r in self.replies[start:] if r["id"] == identity], f"reply to {identity}"
         )[0]

@@ -8,7 +8,7 @@ import pytest
 from tests.features.redundancy.namespace_site import NamespaceSite
 from tests.system.process import no_tracebacks
 
-pytestmark = [pytest.mark.long, pytest.mark.interop, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 INHIBIT = "/v1/interventions/station/setpoint"
 
 
@@ -52,6 +52,26 @@ class Shift(NamespaceSite):
                 assert reply["outcome"] in {"sent", "confirmed"} or value < self.rounds, reply
             assert [value for _, value in device.take_commands()] == [self.rounds]
 
+    def resend_until_answered(self, value):
+        """Return the outcome of a command to the station. A message that no gateway takes has no reply."""
+        start = len(self.replies)
+
+        def outcome():
+            identity = self.send("station", value)
+            return next((reply["outcome"] for reply in self.replies[start:] if reply["id"] == identity), None)
+
+        return self.until(outcome, f"a reply to {value}")
+
+    def write_to_station(self):
+        """Send new commands until the station has confirmed one, and return its value."""
+
+        def is_written():
+            self.rounds += 1
+            return self.resend_until_answered(self.rounds) in {"sent", "confirmed"}
+
+        self.until(is_written, "a write")
+        return self.rounds
+
     def await_single_copies(self):
         """Count until five values in a row have reached the subscriber and the database exactly once."""
         start = self.count
@@ -65,6 +85,30 @@ class Shift(NamespaceSite):
         self.until(has_overlap_ended, "the end of the overlap")
 
 
+def test_a_kill_leaves_no_gap_in_the_database_and_repeats_no_command(tmp_path):
+    """Every assertion also holds if a stalled machine moves the role or rejects a command."""
+    with ExitStack() as stack:
+        site = Shift(tmp_path, stack)
+        first = site.until(
+            lambda: site.request(3, "GET", "/v1/redundancy").get("active"), "an active gateway"
+        )
+        second = 3 - first
+        site.step(1, 2)
+        site.until(lambda: site.count in site.rows("plc"), "the first row")
+        before = site.write_to_station()
+        site.members[first].kill()
+        site.count_until_active(second, second)
+        after = site.write_to_station()
+        site.resend_until_answered(before)
+        site.devices["station"].set("scaled", 2, 77, "good")
+        site.until(lambda: 77 in site.rows("station"), "a value of the exclusive link")
+        site.until(lambda: set(range(1, site.count + 1)) <= set(site.rows("plc")), "all rows")
+        written = [value for _, value in site.devices["station"].take_commands()]
+        assert {before, after} <= set(written)
+        assert len(written) == len(set(written))
+
+
+@pytest.mark.long
 def test_a_pair_survives_a_kill_a_pause_a_one_way_partition_and_a_switch(tmp_path):
     with ExitStack() as stack:
         site = Shift(tmp_path, stack)
