@@ -3,6 +3,7 @@
 import csv
 import hashlib
 import io
+import re
 import socket
 import zipfile
 
@@ -10,7 +11,7 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.console.console_process import start_site
-from tests.console.form_rig import apply_draft, save
+from tests.console.form_rig import save
 from tests.console.page_rig import FIND, SCRIPT
 from tests.dead_port import dead_port
 from tests.peers import mosquitto, require
@@ -53,6 +54,7 @@ def console(plant, tmp_path_factory):
             "press": {"link": "press", "tags": {"state": {"at": "i=2259", "type": "int"}}},
         }
         config["devices"]["hoist"]["tags"]["twice"] = {"expr": "load * 2"}
+        config["devices"]["hoist"]["tags"]["hourly"] = {"expr": "mean(load * 3)", "every": "1h"}
         points = {
             "oven/level": {"at": "hr:0", **WORD, "scale": 0.1},
             "oven/sp": {"at": "hr:1", **WORD, "write": True},
@@ -67,7 +69,8 @@ def console(plant, tmp_path_factory):
             "cloud2": {"kind": "mqtt", "url": f"mqtt://127.0.0.1:{dead_port()}"},
         }
         config["publish"] = [
-            {"match": ["oven/sp", "oven/level"], "uplink": "cloud", "topic": "plant/{tag}"},
+            {"match": "oven/sp", "uplink": "cloud", "topic": "plant/{tag}"},
+            {"match": "oven/level", "uplink": "cloud", "topic": "plant/{tag}"},
             {"match": "oven/sp", "uplink": "cloud2", "topic": "other/{tag}"},
         ]
 
@@ -106,7 +109,8 @@ def test_causes_and_the_last_good_value(console, plant):
     assert "refused" in until(
         lambda: await_cause(console, "hoist/load", "no_connection")["error"], "an error"
     )
-    assert list(await_cause(console, "hoist/twice", "input")["inputs"]) == ["hoist/load"]
+    for calculated in ("hoist/twice", "hoist/hourly"):
+        assert list(await_cause(console, calculated, "input")["inputs"]) == ["hoist/load"]
     assert await_cause(console, "spare/load", "disabled")["error"] == ""
     await_cause(console, "oven/level", None)
     plant.setpoints[1, 120] = 500
@@ -143,7 +147,7 @@ def test_an_administrator_trusts_a_rejected_client_certificate(console, open_pag
     page.wait_for_selector("#trusted td:text-is('server mes')")
     console.gateway.await_good("press/*")
     [record] = erik("GET", "audit?find=trust-certificate").json["deeds"]
-    assert (record["by"].split()[0], record["about"]) == ("anna", f"mes: {sha256}")
+    assert (record["by"].split()[0], record["about"]) == ("anna", f"mes: SHA-256 {sha256[:32]}…")
 
     anna, pinned = console.client("anna"), listed()["press", "trusted"]
     for link, digest, trusted, code in [
@@ -166,13 +170,13 @@ def test_rejected_messages_are_resent_or_discarded_on_the_uplink_page(console, o
     until(lambda: topics() == {"plant/sp", "plant/level"}, "rejected messages")
     assert erik("PUT", "uplinks/refused", {"do": "discard", "uplink": "cloud", "topic": None}).code == 400
     assert b"Discard" not in console.client("otto").page("/uplinks/cloud").body
-    until(lambda: b'id="backlog">0 ' not in erik.page("/uplinks/cloud2").body, "a backlog")
+    until(lambda: re.search(rb'id="backlog">[1-9]', erik.page("/uplinks/cloud2").body), "a backlog")
     assert erik.page("/uplinks/other").code == 404
 
     page = open_page("erik")
     page.click(".endpoints a:text-is('cloud')")
-    assert "not authorized" in page.inner_text("#rejected")
-    assert page.locator("#accounts tbody tr").count() == 1
+    page.wait_for_selector("#rejected :text('not authorized')")
+    assert page.locator("#accounts tbody tr").count() == 2
     check_accessibility(page)
     page.click("tr:has-text('plant/sp') >> text=Resend …")
     page.fill("#resend-topic [name=to]", "allowed")
@@ -215,7 +219,8 @@ def test_the_server_page_has_the_clients_and_the_addresses_that_they_read(consol
         assert int.from_bytes(client.recv(100)[-2:]) == 420
     page = open_page("erik", "connections")
     page.click("a:text-is('scada')")
-    assert "127.0.0.1" in page.inner_text("#clients")
+    page.wait_for_selector("#clients :text('127.0.0.1')")
+    page.wait_for_load_state()
     assert ODD in page.inner_text("#addresses")
     check_accessibility(page)
 
@@ -242,10 +247,12 @@ def test_the_tag_page_leads_to_a_wrong_unit_id_and_the_audit_names_the_fix(conso
     page.click("text=Edit device …")
     plant.counts[2] = 0
     save(page, {"unit": "2"})
-    apply_draft(page)
+    page.click("#draft-review")
+    page.click("#review-dialog button.main:enabled")
     page.wait_for_selector("#now.good")
     page.wait_for_selector("[data-cause]", state="detached")
 
+    page.close()
     page = open_page("erik", "system/audit", viewport={"width": 1366, "height": 768})
     row = page.locator("tr:has-text('gateway.yaml: changed device meter')")
     assert row.bounding_box()["height"] < 45  # a single line

@@ -81,7 +81,7 @@ class CertificateResource:
         use = CertificateUse.REJECTED if body.trusted else CertificateUse.TRUSTED
         store, stored = await self._find(body.link, body.sha256, (use,))
         action = "trust-certificate" if body.trusted else "distrust-certificate"
-        target = f"{body.link}: {body.sha256}"
+        target = f"{body.link}: SHA-256 {body.sha256[:32]}…"
         await self._log.change(caller, action, target)
         try:
             await self._run(lambda: (store.trust if body.trusted else store.distrust)(stored.der))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 import msgspec
@@ -11,10 +12,12 @@ from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.config.virtual import VirtualTag
 from gateway.core.formatting import rfc3339
+from gateway.core.point import INTERNAL_PREFIX
 from gateway.core.quality import Quality, describe, is_good
 from gateway.core.role import Role
 from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.descriptions import display_value
 from gateway.pipeline.status.point_board import current_quality
 from gateway.pipeline.status.status import Status
@@ -126,11 +129,9 @@ class TagDiagnoses:
 
     def _faulty_inputs(self, name: str) -> dict[str, str]:
         return {
-            source.tag: describe(quality)
-            for virtual in self._ports.host(Configuration).compiled().virtual.points
-            if virtual.shown.point.name == name
-            for source in virtual.inputs
-            if (quality := self._quality(source.tag)) is not None and not is_good(quality)
+            source: describe(quality)
+            for source in _inputs(self._ports.host(Configuration).compiled(), name)
+            if (quality := self._quality(source)) is not None and not is_good(quality)
         }
 
     def _quality(self, name: str) -> Quality | None:
@@ -141,3 +142,30 @@ class TagDiagnoses:
         scan = self._ports.site().scans.get(reading.scan)
         every_ns = None if scan is None else scan.every_ns
         return current_quality(reading, every_ns, self._ports.clock.monotonic_ns())
+
+
+def _inputs(compiled: Compiled, name: str) -> Iterator[str]:
+    """Yield the configured tags from which a tag is calculated, also through intermediate values."""
+    seen, pending = {name}, [name]
+    while pending:
+        for source in _direct_inputs(compiled, pending.pop()):
+            if source in seen:
+                continue
+            seen.add(source)
+            device, _, tag = source.partition("/")
+            spec = compiled.site.devices.get(device)
+            if spec is not None and tag in spec.tags and not device.startswith(INTERNAL_PREFIX):
+                yield source
+            else:
+                pending.append(source)
+
+
+def _direct_inputs(compiled: Compiled, name: str) -> Iterator[str]:
+    for virtual in compiled.virtual.points:
+        if virtual.shown.point.name == name:
+            yield from (source.tag for source in virtual.inputs)
+    device, _, tag = name.partition("/")
+    for group in () if compiled.windows is None else compiled.windows.groups:
+        if group.layout.device == device and tag in group.layout.index:
+            window = group.tags[group.layout.index[tag]]
+            yield group.sources[window.source].points[window.column].name

@@ -12,6 +12,7 @@ from gateway.api.management.tag_image import Row
 from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
 from gateway.console.pages.trends import read_recording
+from gateway.core.float32 import shortest_floats
 
 CHANGES: Final = 10
 
@@ -56,6 +57,8 @@ async def show_tag(request: PageRequest) -> dict[str, Any]:
 
 async def _diagnosis(request: PageRequest, row: Row) -> dict[str, Any]:
     diagnosis = await request.read(f"/diagnosis/{quote(row.name)}")
+    if good := diagnosis["last_good"]:
+        [good["value"]] = shortest_floats([good["value"]])  # the digits that the live value had
     certificates = []
     if diagnosis["cause"] == "no_connection" and request.visitor.may("engineer"):
         certificates = (await request.glance("/certificates"))["certificates"]

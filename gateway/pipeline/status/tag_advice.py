@@ -90,13 +90,13 @@ TEXTS: Final[dict[QualityCause, tuple[str, ...]]] = {
     QualityCause.NO_CONNECTION: (
         "The gateway has no connection to the device.",
         "Check that the device is switched on, and check its cable and any firewall.",
-        "Compare the link's address, port and credentials with the device. Test, in the device's form, shows "
-        "which step fails.",
+        "Compare the link's address, port and credentials with the device.",
+        "Use Test in the device's form to see which step fails.",
     ),
     QualityCause.NO_RESPONSE: (
         "The link is open, but the device gives no usable response.",
-        "Check that the device is switched on. On a serial line or behind a converter, check the wiring, the "
-        "baud rate and the parity.",
+        "Check that the device is switched on.",
+        "On a serial line or behind a converter, check the wiring, the baud rate and the parity.",
         "If the device is slow, increase the link's timeout.",
     ),
     QualityCause.NO_MESSAGE: (
@@ -137,7 +137,7 @@ TEXTS: Final[dict[QualityCause, tuple[str, ...]]] = {
     QualityCause.STALE: (
         "The value has not been updated for too long.",
         "Check that the device still updates this value.",
-        "If the link's page shows skipped scans, scan less often. Scans also pause while the storage is full.",
+        "If the link's page shows skipped scans, scan less often. Scans also pause while storage is full.",
     ),
     QualityCause.NOT_YET_READ: ("The tag has no value yet.", "Wait for the next scan or calculation."),
     QualityCause.DISAGREE: (
