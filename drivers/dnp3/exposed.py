@@ -10,6 +10,7 @@ from pydantic import Field
 
 from drivers.dnp3.point_address import Family, PointAddressField
 from drivers.dnp3.wire.files import NAME_SIZE_MAX
+from gateway.config.form_hints import FormHints
 from gateway.config.model import Name
 from gateway.config.models import Exposed, Exposure
 from gateway.config.scalars import format_choices
@@ -105,6 +106,17 @@ def server_name(link: str, outstation: str) -> str:
 
 class Dnp3Exposed(Exposed):
     """One exposed point of an outstation."""
+
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "event_class"),
+        groups={
+            "Events and variations": ("event_deadband", "events", "variation", "event_variation"),
+            "Counters": ("frozen_class", "clear"),
+            "Calculation": ("scale",),
+            "Commands": ("select", "pulse", "command_class"),
+        },
+        labels={"select": "Select before operate"},
+    )
 
     supports_command_only: ClassVar[bool] = True
 

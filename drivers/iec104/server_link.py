@@ -206,7 +206,9 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
 class Iec104Exposure(Exposure):
     """Gateway points exposed as one station of a server."""
 
-    form_hints: ClassVar[FormHints] = FormHints(initial={"common_address": 1})
+    form_hints: ClassVar[FormHints] = FormHints(
+        initial={"common_address": 1}, groups={"File transfer": ("files",)}
+    )
 
     common_address: int = Field(
         ge=1, le=COMMON_ADDRESS_MAX, description="Common address of ASDUs for these points, 1 to 65534."
@@ -229,6 +231,21 @@ class Iec104Exposure(Exposure):
 
 class Iec104Exposed(Information, Exposed):
     """A point exposed as an information object."""
+
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type"),
+        groups={
+            "Transmission": ("send", "group"),
+            "Calculation": ("scale",),
+            "Commands": ("command_at", "select"),
+        },
+        labels={
+            "command_at": "Command address",
+            "select": "Select before execute",
+            "group": "Interrogation group",
+        },
+        shown_if={"command_at": ("write", "true")},
+    )
 
     supports_command_only: ClassVar[bool] = True
 

@@ -76,6 +76,12 @@ class Information(Model):
 class Iec104Write(Write):
     """How a command is sent."""
 
+    form_hints: ClassVar[FormHints] = FormHints(
+        common=("at", "type", "mode"),
+        groups={"Command details": ("selection", "pulse", "qualifier", "termination", "timeout")},
+        labels={"type": "Command type"},
+    )
+
     at: ObjectAddress | None = Field(
         None, description="Address of the command object, if it differs from the tag's."
     )

@@ -131,6 +131,7 @@ CODING: Final = FormHints(
             "DCBA": "DCBA: little-endian",
         }
     },
+    short=("order",),
     examples={"at": "40001 or hr:0"},
     shown_if={
         "length": ("type", "string", "bits"),

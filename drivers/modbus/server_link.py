@@ -156,7 +156,13 @@ class ModbusServerLink(ServerLink):
 class ModbusExposure(Exposure):
     """The gateway points that are exposed on one unit of a server."""
 
-    form_hints: ClassVar[FormHints] = FormHints(labels={"unit": "Unit ID"}, initial={"unit": 1})
+    form_hints: ClassVar[FormHints] = FormHints(
+        labels={"unit": "Unit ID", "gaps": "Unused addresses"},
+        initial={"unit": 1},
+        common=("unit", "gaps"),
+        help={"gaps": ""},
+        choices={"gaps": {"refuse": "respond with exception 2", "zero": "read as zero"}},
+    )
 
     unit: int = Field(ge=0, le=255, description="Unit identifier under which the points are exposed.")
     gaps: Literal["refuse", "zero"] = Field(

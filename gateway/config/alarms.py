@@ -281,8 +281,8 @@ class TagAlarm(_Alarm):
             return
         for state in self.when or ():
             if isinstance(state, str) and value_type is not ValueType.STRING:
-                names = [*labels, *flags] or (list(BOOL_NAMES) if value_type is ValueType.BOOL else [])
-                if state not in names:
+                names = [*labels, *flags]
+                if state not in (names or (BOOL_NAMES if value_type is ValueType.BOOL else ())):
                     yield Problem(
                         path,
                         format_value(state),

@@ -48,6 +48,7 @@ class FormHints(msgspec.Struct, frozen=True, kw_only=True):
     choices: Mapping[str, Mapping[str, str]] = {}
     columns: Mapping[str, tuple[str, str]] = {}  # names the two inputs of a pair, or of a mapping's row
     hidden: tuple[str, ...] = ()  # shown only if the entry already has them
+    short: tuple[str, ...] = ()  # their long form adds nothing, and is offered only if the entry has it
     device_defaults: tuple[str, ...] = ()  # of a tag: the device's form sets these keys for all its tags
     # Hints for the mappings that a key accepts, if they have no model. `common` lists all keys of a mapping.
     # Hints without keys give the title of the short form.

@@ -101,7 +101,6 @@ TAG: Final = FormHints(
         "convert": "Convert the unit",
         "native": "Native type",
         "priority": "Delivery priority",
-        "alarm": "Raise an alarm",
     },
     help={
         "scale": "Converts the device's raw number to the tag's unit.",
@@ -112,7 +111,8 @@ TAG: Final = FormHints(
         "write": "Operators and programs can set the value.",
         "range": "In the tag's unit, after scaling.",
         "out_of_range": "A bad value is not passed on.",
-        "alarm": "",
+        "alarm": "Raises an alarm at a limit or a state.",
+        "home_assistant": "For publish rules with Home Assistant discovery.",
         "native": "Whether receivers get an array, an unsigned 64-bit integer or a date in their own type "
         "for it. Choose the type if the other fields do not determine it.",
         "attributes": _ATTRIBUTES_HELP,
@@ -185,6 +185,18 @@ PUBLISH: Final = FormHints(
     common=("uplink", "match", "topic", "format", "template"),
     initial={"topic": "{gateway}/{device}/{tag}"},
     refers={"uplink": ("uplink",)},
+    choices={
+        "format": {
+            "json": "JSON",
+            "msgpack": "MessagePack",
+            "cbor": "CBOR",
+            "influx": "Line protocol",
+            "senml": "SenML as JSON",
+            "senml-cbor": "SenML as CBOR",
+            "template": "Your own template",
+            "raw": "Only the value",
+        }
+    },
     groups={
         "Filter and names": ("where", "rename"),
         "Table": ("table", "time_column"),
@@ -202,6 +214,12 @@ PUBLISH: Final = FormHints(
         "home_assistant": "Home Assistant discovery",
     },
     help={
+        "format": "",
+        "topic": "With `{tag}`, each value is a message. Without it, each scan of a device is one.",
+        "nest": "Dots in tag names, as in `motor.speed`, create nested objects.",
+        "fields": "The name and the content of each field in a message, such as v → value.",
+        "where": "Attributes that the tags must have, such as area → hall*. You can also filter by link, "
+        "template, unit and scan.",
         "template": "The Jinja template of a message.",
         "rename": "Names that the receiver expects. Add `tag`, `device` or an attribute, and below it each "
         "name with its replacement.",

@@ -51,6 +51,7 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     length: int = 0  # of the list, if it is fixed
     values: Shape | None = None  # a mapping with free keys
     variants: tuple[Variant, ...] = ()  # a mapping with known keys
+    is_short: bool = False  # `variants` are offered only for a value that follows one
     is_free: bool = False  # any data
     is_optional: bool = False  # leaving it out differs from an empty mapping
     is_literal: bool = False  # a text that keeps its spaces, and may be empty
@@ -223,7 +224,7 @@ class Shapes:
         if key in hints.literal:
             values = shape.values and replace(shape.values, is_literal=True)
             shape = replace(shape, values=values, is_literal=values is None)
-        shape = replace(shape, is_ordered=key in hints.ordered)
+        shape = replace(shape, is_ordered=key in hints.ordered, is_short=key in hints.short)
         about = self.groups.get(shape.variants[0].group) if shape.variants else None
         return FormField(
             key=key,

@@ -133,8 +133,9 @@ class _Builder:
         fields = [
             replace(
                 field,
-                help="For all tags that do not have their own.",
-                shape=replace(field.shape, variants=()),
+                help="For all tags that do not have their own."
+                + (f" Default: as in the template, or {field.default}." if field.default else ""),
+                default=None,  # the template that the user chooses may have another
                 is_common=True,
                 is_required=False,
                 section="",

@@ -161,6 +161,8 @@ def is_instantaneous(model: Tag) -> bool:
 class VirtualDevice(Device):
     """A device without a link: all its tags are calculated."""
 
+    form_hints: ClassVar[FormHints] = FormHints(hidden=("link", "enabled", "demote", "timestamps"))
+
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if not self.enabled:

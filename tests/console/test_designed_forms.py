@@ -74,6 +74,7 @@ def test_a_tag_is_scaled_and_a_decimal_comma_is_never_a_list(open_page, erik):
 def test_the_alarm_form_follows_the_type_of_the_tag(open_page, erik):
     page = open_page("erik", "you")
     open_form(page, path=[*TAGS, "run", "alarm"])
+    assert "Add alarm of pump/run" in page.inner_text(FORM)
     assert control(page, "high").is_hidden()
     control(page, "when").select_option(label="off")
     save(page)

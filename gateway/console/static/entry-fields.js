@@ -41,6 +41,7 @@ function alternatives(shape, { groups }) {
       fits: (value) => isMapping(value) && (isAlone || Object.keys(value).every((key) => fields.some((field) => field.key === key))),
       build: (value, options) => groupControl(fields, value ?? (shape.is_optional && isAlone && !options.fallback && !options.context.isBulk ? initialValues(fields) : value), { ...options, prefix: `${options.name}.`, inherited: isMapping(options.fallback) ? options.fallback : {} }),
       isGroup: true,
+      isFallback: shape.is_short,
     });
   }
   return ways;

@@ -18,10 +18,11 @@ from gateway.config.models import Uplink
 from gateway.config.proxy import HttpProxy
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.slow_lines import Budget, Traffic, traffic_problems
-from gateway.config.values import Duration, FileRef, Size, Text, duration_text
+from gateway.config.values import Duration, FileRef, HostPort, Size, Text, duration_text
 from gateway.core.errors import Problem
 from gateway.uplink.backoff import Backoff
 from gateway.uplink.mqtt.presets import (
+    FIXED_CLIENT_ID,
     PRESETS,
     Preset,
     PresetName,
@@ -196,6 +197,12 @@ class BrokerUplink(Uplink):
         """Return the URLs of all brokers to which the uplink may connect."""
         return (self.url,)
 
+    def tcp_peers(self) -> tuple[HostPort, ...]:
+        return () if self.proxy else tuple(url.address for url in self.brokers())
+
+    def can_be_displaced(self) -> bool:
+        return self.cloud in FIXED_CLIENT_ID
+
     def peer_names(self) -> Iterable[str]:
         """Return the brokers' names for the loop check. See `TopicUplink`."""
         return [peer_name("mqtt", url.address) for url in self.brokers()]
@@ -325,6 +332,7 @@ class MqttUplink(BrokerUplink):
             "Status and discovery": ("status", "status_every", "home_assistant"),
         },
         labels={"qos": "Default QoS", "status": "Status topic", "status_every": "Status interval"},
+        help={"home_assistant": "For publish rules with Home Assistant discovery."},
     )
 
     takes_documents = True

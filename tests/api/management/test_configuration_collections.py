@@ -35,6 +35,7 @@ def test_entries_are_listed_by_collection_with_their_changes_and_without_secrets
     )
     assert code == 200, body
     assert listed(rig) == {
+        "gateway": [("gateway", "")],
         "link": [("plc", ""), ("spare", "new")],
         "recipient": [("chat", "new")],
         "server": [("scada", "new")],
