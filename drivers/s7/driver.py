@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Final
+from typing import Final, TypeVar
 
 from drivers.s7.client import S7Client, connect
 from drivers.s7.errors import Cause, ControllerError
@@ -25,6 +25,8 @@ from gateway.core.errors import LinkError
 from gateway.core.frames import FrameDirection, FrameLog
 from gateway.core.point import Value
 from gateway.core.ports import Sink
+
+T = TypeVar("T")
 
 COMMANDS, SELECTIONS = command_bounds("s7", "controllers")
 MODE_NS: Final = 1_000_000_000  # how long the CPU mode is cached
@@ -92,6 +94,26 @@ class S7Driver(PolledController[S7Client, Scan, Target]):
             await asyncio.sleep(KEEP_ALIVE_S)
             if self._mode.is_reported:
                 return
+
+    async def borrow(self, read: Callable[[S7Client, str], Awaitable[T]]) -> T:
+        """Run `read` with the link's client and `ModeWatch.halted`. Raises `LinkError`.
+
+        If the caller is cancelled, `read` still completes: an abandoned request would break the connection.
+        """
+        client = self.client
+
+        async def run() -> T | LinkError:
+            try:
+                await self._update_mode(client)
+                return await read(client, self._mode.halted)
+            except LinkError as error:
+                self._drop(client, error)
+                return error
+
+        result = await asyncio.shield(run())
+        if isinstance(result, LinkError):
+            raise result
+        return result
 
     # Writing
 

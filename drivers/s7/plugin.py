@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
     from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
+    from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
     from gateway.core.explain_steps import Explainer
     from gateway.core.plugin import CaseCodec
@@ -37,6 +38,11 @@ class S7Plugin(DriverPlugin):
         from drivers.s7 import explain
 
         return explain
+
+    def browse(self) -> MakeBrowser:
+        from drivers.s7.browse import S7Browser
+
+        return S7Browser
 
     def cases(self) -> CaseCodec:
         from drivers.s7 import cases

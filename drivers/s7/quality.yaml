@@ -48,6 +48,7 @@ writing:
 tools:
   import of tag tables and data block sources: {status: done, proof: [tests/drivers/s7/tools/test_tia_import.py]}
   real exports, and offsets from TIA Portal and another library: {status: done, proof: [tests/drivers/s7/tools/test_tia_real_exports.py]}
+  finding tags in the console: {status: done, how: "a grid of memory, without names, timers and counters; against Snap7's server", proof: [tests/drivers/s7/test_s7_browse.py, tests/drivers/s7/test_s7_snap7.py]}
   probe, and the simulator with all types: {status: done, proof: &tools [tests/drivers/s7/tools/test_s7_tools.py]}
   nodes7 reads and writes the simulator: {status: done, proof: *tools}
   no more read requests than nodes7: {status: done, proof: *tools}

@@ -12,6 +12,7 @@ from typing import Final, NoReturn
 from gateway.config.reader import DEPTH_MAX, FILE_BYTES_MAX
 from gateway.config.scalars import NUMBER_CHARACTERS_MAX, clip
 from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence
+from gateway.core.encoding.text_files import decode_unicode
 from gateway.core.errors import ConfigError
 
 _BLANK: Final = re.compile(r"(?:\s|//[^\n]*|/\*.*?\*/)*", re.DOTALL)
@@ -26,11 +27,7 @@ def read_json(data: bytes, file: str) -> Node:
     """Parse a file into a tree. Raise `ConfigError` with file:line:column if it is not valid JSON."""
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{file}:1:1: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
-    try:
-        text = data.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        raise ConfigError(f"{file}:1:1: found the byte 0x{data[error.start]:02x}, expected UTF-8") from None
-    return _Reader(text, file).document()
+    return _Reader(decode_unicode(data, file), file).document()
 
 
 class _Reader:

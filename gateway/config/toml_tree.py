@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from gateway.config.reader import DEPTH_MAX, FILE_BYTES_MAX
 from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence
+from gateway.core.encoding.text_files import decode_unicode
 from gateway.core.errors import ConfigError
 
 _TABLE: Final = re.compile(r"\s*(\[\[?)\s*([\w.\-\"' ]+?)\s*\]\]?\s*(?:#.*)?$")
@@ -27,11 +28,9 @@ def read_toml(data: bytes, file: str) -> Mapping:
     """Parse a file into a tree. Raise `ConfigError` with file:line:column if it is not valid TOML."""
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{file}:1:1: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
+    text = decode_unicode(data, file)
     try:
-        text = data.decode("utf-8-sig")
         value = tomllib.loads(text)
-    except UnicodeDecodeError as error:
-        raise ConfigError(f"{file}:1:1: found the byte 0x{data[error.start]:02x}, expected UTF-8") from None
     except RecursionError:
         raise ConfigError(f"{file}:1:1: found too many nesting levels, expected less nesting") from None
     except tomllib.TOMLDecodeError as error:

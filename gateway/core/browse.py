@@ -35,6 +35,7 @@ class BrowseParameter(msgspec.Struct, frozen=True, kw_only=True):
     low: int = 0
     high: int = 0
     help: str = ""
+    accepts_text: bool = False  # the page sends the text as typed, and the browser checks it
 
 
 class BrowseQuery(msgspec.Struct, frozen=True, kw_only=True):

@@ -73,6 +73,7 @@ class Claim(msgspec.Struct, frozen=True):
     host: str = ""
     is_local: bool = False  # a running connection holds it even while its peer does not respond
     reason: str = ""  # completes "the running uplink u …", if "uses this connection" would be misleading
+    is_login: bool = False  # most peers accept it twice, so the user may choose to share it
 
     @classmethod
     def of_wire(cls, wire: str) -> Claim:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from gateway.core.encoding.text_files import decode_fixed
 from gateway.core.formatting import truncate
 from gateway.core.validation import Finding
 
@@ -26,7 +27,7 @@ class HexLine(NamedTuple):
 
 def hex_lines(data: bytes) -> Iterator[HexLine | Finding]:
     """Yield the bytes of each line, or a `Finding` if the line is invalid. Comments after # are ignored."""
-    for number, line in enumerate(data.decode("utf-8-sig", errors="replace").splitlines(), 1):
+    for number, line in enumerate(decode_fixed(data).text.splitlines(), 1):
         text = line.partition("#")[0].strip()
         if not text:
             continue

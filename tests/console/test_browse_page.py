@@ -212,16 +212,26 @@ def test_register_list_and_map(open_page, erik, meter):
     page = open_page("erik", "devices/meter/browse", viewport={"width": 390, "height": 800})
     page.wait_for_selector(".cell")
     assert page.evaluate("document.documentElement.scrollWidth") == 390
-    page.click("[data-source=file]")
-    table = "Name,Address,Type,Unit\nMains voltage,40001,float32,V\nSpeed,40008,uint16,rpm\n"
+    page.click("#browse-import")
+    table = "Name,Address,Type,Unit\nMains voltage,40001,float32,V\nSpeed,40008,uint16,otáček\n"
     dragged = page.evaluate_handle("new DataTransfer()")
-    dragged.evaluate("(dragged, text) => dragged.items.add(new File([text], 'list.csv'))", table)
+    add = "(dragged, bytes) => dragged.items.add(new File([new Uint8Array(bytes)], 'list.csv'))"
+    dragged.evaluate(add, list(table.encode("cp1250")))
     page.dispatch_event(".drop", "drop", {"dataTransfer": dragged})
+    page.select_option("#tag-import select[name=encoding]", "cp1250")
+    page.click("#tag-import .main:text('Read')")
+    page.click("#tag-import .main:text('Pick these tags')")
     page.click("#browse-add:has-text('Add 2 tags')")
     page.wait_for_selector("#browse-added")
-    assert [tag["unit"] for tag in drafted_tags(erik, "meter").values()] == ["V", "rpm"]
+    assert [tag["unit"] for tag in drafted_tags(erik, "meter").values()] == ["V", "otáček"]
+    page.click("#browse-import")
     page.set_input_files("[name=file]", {"name": "junk.xlsx", "mimeType": "text/csv", "buffer": b"\0junk"})
-    page.wait_for_selector("#browse-import-state.bad:has-text('No tags were found in junk.xlsx')")
+    page.click("#tag-import .main:text('Read')")
+    page.wait_for_selector("#tag-import .bad:has-text('No tags were found in junk.xlsx')")
+    page.keyboard.press("Escape")
+    page.click("#browse-add-tag")
+    page.wait_for_selector("dialog [name=at]")
+    page.keyboard.press("Escape")
     page.click("[data-source=map]")
     page.click("[data-map=eastron-sdm120] button")
     page.wait_for_selector("[data-map=eastron-sdm120] .badge")

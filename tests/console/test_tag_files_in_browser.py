@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from tests.console.page_rig import FIND, SCRIPT
+from tests.peers import require
+
 pytestmark = pytest.mark.integration
 
 
 def test_export_edit_and_import(open_page, tmp_path):
-    page = open_page("erik", "devices")
+    require("axe-core")
+    page = open_page("erik", "devices", bypass_csp=True)
     page.click("[data-action=export]")
     with page.expect_download() as download:
         page.click("#tag-export button:text('CSV')")
@@ -22,10 +26,15 @@ def test_export_edit_and_import(open_page, tmp_path):
     page.set_input_files("#tag-import [name=file]", file)
     page.wait_for_selector("#tag-import td:has-text('<b>x</b>')")
     assert page.is_disabled("#tag-import button.main")
-    (file := tmp_path / "new.csv").write_text(f"device;tag;description\n{device};{tag};Süd\n")
+    table = f"device;tag;description;device.link;device.unit\n{device};{tag};Počet;;\nspare;;;plc;77\n"
+    (file := tmp_path / "new.csv").write_text(table, "cp1250")
     page.set_input_files("#tag-import [name=file]", file)
-    page.wait_for_selector("#tag-import .result :is(details, .bad)")
-    assert "1 tag to change" in page.inner_text("#tag-import .result")
+    page.wait_for_selector("#tag-import samp:text('Poèet')")
+    page.select_option("#tag-import [name=encoding]", "cp1250")
+    page.wait_for_selector("#tag-import .result :is(li:has-text('Počet'), .bad)")
+    assert "1 device to create" in page.inner_text("#tag-import .result")
+    page.add_script_tag(path=SCRIPT)
+    assert page.evaluate(FIND, None) == []
     try:
         page.click("#tag-import button.main")
         page.wait_for_selector("#draft-bar[data-state=draft]")

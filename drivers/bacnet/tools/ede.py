@@ -23,8 +23,8 @@ from gateway.config.bounded_read import TABLE_BYTES_MAX, read_bounded
 from gateway.config.draft import Draft
 from gateway.config.scalars import clip
 from gateway.config.tree import FilePosition
+from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
-from gateway.pipeline.plan.tables.text import decodings
 from gateway.pipeline.plan.tables.workbook import Row, is_workbook, read_sheets
 
 # Limit (BACnet): Rows of an imported EDE table.
@@ -130,11 +130,11 @@ def _read_tables(data: bytes, file: str, encoding: str | None, builder: DraftBui
             _Table(f"{file}[{name}]", [Row(row.number, list(map(_clean, row.cells))) for row in rows])
             for name, rows in sheets
         ]
-    text, guessed = next(decodings(data, file, encoding))
-    if guessed:
+    text, encoding, guessed_line, _ = decode_file(data, file, encoding)
+    if guessed_line:
         builder.remark(
             FilePosition(file, 1, 1),
-            f"the file is not UTF-8 and is read as {guessed}: check the names, or use --encoding NAME",
+            f"the file is not UTF-8 and is read as {encoding}: check the names, or use --encoding NAME",
         )
     return [_Table(file, _parse_csv(text, file))]
 

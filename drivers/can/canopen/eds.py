@@ -12,10 +12,11 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.canopen.ini import Section, decode_text, parse_number, read_sections
+from drivers.can.canopen.ini import Section, parse_number, read_sections
 from drivers.can.wire.canopen.data_types import BY_CODE, DataType
 from gateway.config.bounded_read import read_bounded
 from gateway.config.scalars import clip, did_you_mean
+from gateway.core.encoding.text_files import decode_fixed
 
 BYTES_MAX: Final = 32_000_000
 _OBJECT: Final = re.compile(r"(?:0x)?([0-9a-f]{4})(?:\s*sub\s*([0-9a-f]{1,2}))?", re.IGNORECASE)
@@ -140,7 +141,7 @@ class DataSheet:
 
 def read_data_sheet(data: bytes, file: str) -> DataSheet:
     """Parse an EDS or DCF. `file` is the name used in error messages. Raises `EdsError`."""
-    return DataSheet(file, read_sections(decode_text(data)))
+    return DataSheet(file, read_sections(decode_fixed(data).text))
 
 
 def load_data_sheet(path: Path) -> DataSheet:

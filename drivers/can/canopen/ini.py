@@ -6,7 +6,6 @@ values.
 
 from __future__ import annotations
 
-import codecs
 import re
 from typing import Final, NamedTuple
 
@@ -37,19 +36,6 @@ class Section(NamedTuple):
         """Return the line number of a key, or that of the section if the key is missing."""
         entry = self.entries.get(key)
         return entry.line if entry is not None else self.line
-
-
-def decode_text(data: bytes) -> str:
-    """Decode a file by its byte order mark, else as UTF-8, else as Windows-1252.
-
-    The standard allows only ASCII.
-    """
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return data.decode("utf-16", "replace")
-    try:
-        return data.decode("utf-8-sig")
-    except UnicodeDecodeError:
-        return data.decode("cp1252", "replace")
 
 
 def read_sections(text: str) -> dict[str, Section]:

@@ -10,9 +10,10 @@ from typing import Final
 
 from drivers.can.database.dbc import read_dbc
 from drivers.can.database.model import Database, DatabaseProblem, Message
-from drivers.can.database.text import decode_text
 from gateway.config.bounded_read import read_bounded
 from gateway.config.scalars import format_value
+from gateway.core.encoding.code_pages import misfit
+from gateway.core.encoding.text_files import decode_fixed
 from gateway.core.errors import ConfigError
 
 FORMATS: Final = ("dbc", "kcd", "sym", "arxml")
@@ -65,9 +66,10 @@ def read_database(data: bytes, file: str, encoding: str | None = None) -> Databa
 
 def _parse(data: bytes, file: str, encoding: str | None) -> Database:
     try:
-        text, doubtful_line = decode_text(data, encoding)
+        text, code_page, guessed_line, _ = decode_fixed(data, encoding)
     except (LookupError, ValueError) as error:
         raise ConfigError(f"{file}: cannot be decoded as {encoding}: {error}") from None
+    text = text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\x00\x1a")
     kind = _format(text, file)
     if kind == "dbc":
         database = read_dbc(text, file)
@@ -78,7 +80,9 @@ def _parse(data: bytes, file: str, encoding: str | None) -> Database:
     if not database.messages and not _STATEMENT.search(text):
         first, _, _ = text[:200].strip().partition("\n")
         raise ConfigError(f"{file}: found {format_value(first)}, expected a CAN database")
-    if doubtful_line:
+    lines = enumerate(text.split("\n") if guessed_line else (), 1)
+    doubtful = (number for number, line in lines if not line.isascii() and misfit(line, code_page))
+    if doubtful_line := next(doubtful, 0):
         found = "text that is not UTF-8 and may be garbled as Windows-1252"
         expected = "its code page, such as gbk, in the link's `database_encoding` or the import's --encoding"
         warning = DatabaseProblem(f"{file}:{doubtful_line}", found, expected, is_warning=True)

@@ -16,6 +16,7 @@ from typing import BinaryIO, Final, cast
 
 from drivers.can.recording import asc, blf, candump, trc
 from drivers.can.recording.recorded import FrameReader, ReaderNotes, Writer
+from gateway.core.encoding.text_files import marked_encoding
 from gateway.core.errors import GatewayError
 
 FORMATS: Final = ("log", "asc", "blf", "trc")
@@ -82,7 +83,7 @@ class Recording:
             self._frames: FrameReader = blf.read(file, self.notes, zone)
             return
         encoding, head_text = _decode_head(head)
-        errors = "replace" if encoding == "utf-16" else "surrogateescape"
+        errors = "surrogateescape" if encoding == "utf-8-sig" else "replace"
         self._file = text = io.TextIOWrapper(file, encoding=encoding, errors=errors, newline=None)
         lines = [line for line in head_text.splitlines() if line.strip()][:_DETECTION_LINES]
         for name, looks_like, read in _TEXTS:
@@ -124,9 +125,8 @@ def _decode_head(head: bytes) -> tuple[str, str]:
 
     Frames are ASCII. Bytes that are not valid UTF-8 occur only in dates and names.
     """
-    if head.startswith((b"\xff\xfe", b"\xfe\xff")):
-        return "utf-16", head[: len(head) & ~1].decode("utf-16", errors="replace")
-    return "utf-8-sig", head.decode("utf-8-sig", errors="replace")
+    encoding = marked_encoding(head) or "utf-8-sig"
+    return encoding, head.decode(encoding, errors="replace")
 
 
 def _lines(text: io.TextIOWrapper) -> Iterator[str]:

@@ -15,8 +15,8 @@ from xml.parsers import expat
 import msgspec
 
 from gateway.config.scalars import clip
+from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
-from gateway.pipeline.plan.tables.text import decodings
 from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
 
 _COLUMNS: Final = ("TYPE", "SCOPE", "NAME", "DESCRIPTION", "DATATYPE", "SPECIFIER", "ATTRIBUTES")
@@ -202,7 +202,7 @@ def parse_l5x(data: bytes, file: str) -> Export:
             f"{file}:1:1: found a file that is not XML, expected an L5X file: in Studio 5000, choose File > "
             "Save As and the type L5X. For a CSV tag list, use `gateway import logix-csv`"
         )
-    text, _ = next(decodings(data, file, None))  # editors change the encoding, but not its declaration
+    text = decode_file(data, file).text  # editors change the encoding, but not its declaration
     body, reader = text.lstrip("\ufeff \t\r\n"), _L5xReader(file)
     try:
         reader.parser.Parse(body.rstrip("\x1a"), True)
@@ -280,7 +280,7 @@ def _rows(data: bytes, file: str) -> Iterator[tuple[int, list[str]]]:
         for _, rows in read_sheets(data, file, None, rows_max=_SHEET_ROWS_MAX).sheets:
             yield from ((row.number, row.cells) for row in rows)
         return
-    text, _ = next(decodings(data, file, None))
+    text = decode_file(data, file).text
     header = re.search(r'(?im)^[^\n]{0,200}?\b(?:TYPE|SCOPE|NAME)\b"? ?([,;\t|])[^\n]*DATA.?TYPE', text)
     reader = csv.reader(
         io.StringIO(text), delimiter=header[1] if header else ",", skipinitialspace=True, strict=False

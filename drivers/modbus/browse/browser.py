@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
 from typing import Final
 
-from drivers.modbus.address import PREFIXES, Address
+from drivers.modbus.address import PREFIXES, Address, parse
 from drivers.modbus.browse.interpretations import (
     TEXT_REGISTERS_MAX,
     VIEWS,
     Interpretation,
+    evidence,
     interpret,
     interpretation_of,
     is_plausible,
@@ -24,6 +26,7 @@ from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Lost
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
+from gateway.client.browse_grid import Evidence, without_overlaps
 from gateway.client.browsing import raise_first
 from gateway.client.link_keys import open_tls
 from gateway.core.browse import (
@@ -62,7 +65,8 @@ PARAMETERS: Final = (
         label="First address",
         default=0,
         high=ADDRESS_COUNT - 1,
-        help="Addresses count from 0: register 40101 is holding register 100.",
+        help="Addresses count from 0. Five or six digits are read as in a tag: 40101 is hr:100.",
+        accepts_text=True,
     ),
     BrowseParameter(name="count", label="Count", default=20, low=1, high=COUNT_MAX),
     BrowseParameter(
@@ -72,6 +76,19 @@ PARAMETERS: Final = (
         choices=tuple((name, label) for name, (label, _) in VIEWS.items()),
     ),
 )
+
+
+def _first_address(table: Table, start: str | int) -> Address:
+    """Return an offset in `table`, or an address that is typed as in a tag. Raises `ConfigError`."""
+    if isinstance(start, int) or re.fullmatch(r"[0-9]{1,4}", start := start.strip()):
+        return Address(table, int(start))
+    if re.fullmatch(r"0[xX][0-9a-fA-F]{1,4}", start):
+        return Address(table, int(start, 16))
+    try:
+        return parse(start)
+    except ValueError as error:
+        advice = "An address from 0 with five digits needs its table, as in hr:20000"
+        raise ConfigError(f"First address: {error}. {advice}") from None
 
 
 class ModbusBrowser:
@@ -102,7 +119,8 @@ class ModbusBrowser:
 
     async def page(self, query: BrowseQuery) -> BrowsePage:
         """Read the addresses on the page; see `Browser.page`."""
-        table, start = PREFIXES[str(query.parameters["table"])], int(query.parameters["start"])
+        chosen = PREFIXES[str(query.parameters["table"])]
+        table, start = first = _first_address(chosen, query.parameters["start"])
         end = min(start + int(query.parameters["count"]), ADDRESS_COUNT)
         rows = range(start, end)[query.offset : query.offset + query.limit]
         view = (_COIL,) if table.has_bits else VIEWS[str(query.parameters["view"])][1]
@@ -115,13 +133,22 @@ class ModbusBrowser:
         failure = reader.failures.get(rows.start)
         if not blocks and failure is not None and failure.cause is not Cause.ADDRESS:
             raise LinkError(f"unit {self._device.unit}, {Address(table, rows.start)}: {failure.reason}")
-        is_empty = not blocks and not reader.is_exploring
+        nodes = [self._node(Address(table, row), view, blocks, reader.failures.get(row)) for row in rows]
+        notices = [] if table is chosen else [f"the first address is {first}, so its table is shown"]
+        if not blocks and not reader.is_exploring:
+            notices.append("none of these addresses can be read: try another table or address")
+
+        def weigh(row: int, column: int, candidate: Candidate) -> Evidence:
+            block = next(block for block in reversed(blocks) if block.start <= rows[row] < block.end)
+            data = block.data[2 * (rows[row] - block.start) : 2 * (rows.stop - block.start)]
+            return evidence(view[column], candidate, rows[row], data)
+
         return BrowsePage(
-            nodes=[self._node(Address(table, row), view, blocks, reader.failures.get(row)) for row in rows],
+            nodes=nodes if view[0].type == "bool" else without_overlaps(nodes, weigh),
             total=end - start,
             columns=columns,
             is_loading=reader.is_exploring,
-            notice="none of these addresses can be read: try another table or address" if is_empty else "",
+            notice="; ".join(notices),
         )
 
     async def close(self) -> None:

@@ -10,7 +10,8 @@ from drivers.modbus.decode import Decoder, compile_block
 from drivers.modbus.field import ORDERS
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.pdu import Table
-from gateway.core.browse import Column
+from gateway.client.browse_grid import Evidence
+from gateway.core.browse import Candidate, Column
 from gateway.core.float32 import shortest_singles
 from gateway.core.point import Value
 from gateway.core.quality import Quality
@@ -122,6 +123,22 @@ def is_plausible(interpretation: Interpretation, value: Value) -> bool:
     if interpretation.type == "int16":
         return -10_000 <= value < 0  # the unsigned column has the same positive values
     return not is_byte_swapped and value % 0x10000 != 0 and abs(value) < 10_000_000
+
+
+def evidence(interpretation: Interpretation, candidate: Candidate, address: int, data: bytes) -> Evidence:
+    """Return the evidence for a plausible value, whose registers start `data`."""
+    count = _decoder(interpretation, candidate.keys.get("length"))[1] // 2
+    explained = sum(any(data[at : at + 2]) for at in range(0, 2 * count, 2))
+    if interpretation.type == "string":
+        weight = 1.1 * explained
+    elif isinstance(value := candidate.value, float):
+        is_round = explained == count and float(f"{value:.5g}") == value  # hardly ever by chance
+        weight = explained + 0.5 * is_round + 0.004 * (address % 2 == 0)  # an even address decides a tie
+    else:  # small integers are often plausible by chance
+        weight = 0.45 * explained
+    if interpretation.order in {"BADC", "DCBA"}:
+        weight *= 0.7
+    return Evidence(count, weight + count * bool(candidate.configured), isinstance(candidate.value, int))
 
 
 def interpretation_of(tag: ModbusTag) -> Interpretation:

@@ -35,6 +35,7 @@ class NewBrowse(msgspec.Struct, frozen=True, kw_only=True):
     """The device to browse. It may exist only in your draft."""
 
     device: Annotated[str, msgspec.Meta(max_length=NAME_SIZE_MAX)]
+    share_login: bool = False  # log in even if another running entry has the same user or certificate
 
 
 class MapChoice(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,6 +54,7 @@ class BrowseView(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str = ""
     unavailable: str = ""
+    can_share_login: bool = False  # only a login that is in use prevents a connection: see `share_login`
     driver: str
     peer: str
     live_link: str = ""  # the running link that is connected to the same peer
@@ -138,6 +140,8 @@ def validated(query: PageQuery, declared: Sequence[BrowseParameter]) -> BrowseQu
         value, choices = values[parameter.name], [choice for choice, _ in parameter.choices]
         if choices:
             is_valid, expected = value in choices, f"one of {', '.join(choices)}"
+        elif parameter.accepts_text and isinstance(value, str):
+            is_valid, expected = len(value) <= _TEXT_MAX, f"at most {_TEXT_MAX} characters"
         else:
             is_valid = isinstance(value, int) and parameter.low <= value <= parameter.high
             expected = f"an integer from {parameter.low} to {parameter.high}"

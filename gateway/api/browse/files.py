@@ -10,11 +10,9 @@ from typing import Any, Final
 from gateway.api.browse.bodies import ImportedTag, MapChoice, valid_name
 from gateway.api.request import ApiError
 from gateway.config.maps import Maps, installed_maps, load_map
-from gateway.config.packages import PluginError
 from gateway.config.reader import read
 from gateway.config.tree import Mapping, Node, to_python
 from gateway.core.errors import ConfigError
-from gateway.pipeline.plan.plugins import load_driver_part
 
 _log = logging.getLogger("gateway.management")
 
@@ -45,16 +43,6 @@ def map_choices(main_file: Path, driver: str) -> list[MapChoice]:
                 )
             )
     return choices
-
-
-def import_formats(driver: str) -> list[str]:
-    """Return the names of the file formats that a driver imports."""
-    try:
-        formats = load_driver_part(driver, lambda plugin: plugin.import_formats())
-    except PluginError as error:
-        _log.warning("import formats are not offered", extra={"driver": driver, "reason": str(error)})
-        return []
-    return [import_format.name for import_format in formats if not import_format.asks_device]
 
 
 def imported_tags(folder: Path, scans: Collection[str]) -> list[ImportedTag]:

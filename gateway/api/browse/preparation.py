@@ -9,11 +9,12 @@ from pathlib import Path
 import msgspec
 
 from gateway.api.browse.bodies import BrowseView
-from gateway.api.browse.files import import_formats, map_choices
+from gateway.api.browse.files import map_choices
 from gateway.api.connections.entries import find_connection
-from gateway.api.connections.live import live_holder
+from gateway.api.connections.live import can_share_login, conflict_reason, live_holder
 from gateway.api.connections.proposal import Proposal
 from gateway.api.connections.secret_guard import retype_message, settings_digest, withheld_secrets
+from gateway.api.management.file_inspection import import_formats
 from gateway.api.request import ApiError
 from gateway.config.load import ConfigErrors, load
 from gateway.config.site import DeviceSpec, Site
@@ -23,6 +24,10 @@ from gateway.core.driver import LinkDriver
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.pipeline.plan.plugins import load_driver_part
 from gateway.pipeline.plan.staged_secrets import staged_kinds
+
+
+class _LoginInUseError(ConfigError):
+    """Another running entry has the same login, which the user may choose to share."""
 
 
 class Prepared(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,7 +76,8 @@ def prepare(name: str, proposal: Proposal, running: RunningGateway, files: ExitS
     try:
         return _with_browser(view, device, site, proposal, running)
     except GatewayError as error:
-        return Prepared(view=msgspec.structs.replace(view, unavailable=str(error)))
+        can_share = isinstance(error, _LoginInUseError)
+        return Prepared(view=msgspec.structs.replace(view, unavailable=str(error), can_share_login=can_share))
 
 
 def _with_browser(
@@ -105,7 +111,9 @@ def _live_link(device: DeviceSpec, site: Site, proposal: Proposal, running: Site
     if (holder := live_holder(connection, site, proposal)) is not None:
         link = running.links.get(str(holder.path[-1])) if holder.path[0] == "links" else None
         if link is None or link.is_server or link.driver != device.driver:
-            raise ConfigError(f"the running {holder.label} uses this connection for something else")
+            reason = conflict_reason(connection, site, holder) or "uses this connection for something else"
+            kind = _LoginInUseError if can_share_login(connection, site, proposal) else ConfigError
+            raise kind(f"the running {holder.label} {reason}")
         return link.name
     same_name = running.links.get(device.link)
     if same_name is not None and settings_digest(same_name.model) == settings_digest(connection.model):

@@ -165,7 +165,9 @@ class BrowseResource:
         return json_response(discovered_map(draft))
 
     async def _open(self, request: Request) -> Response:
-        return json_response(await self._open_session(request.caller, request.json(NewBrowse).device))
+        body = request.json(NewBrowse)
+        view = await self._open_session(request.caller, body.device, shares_login=body.share_login)
+        return json_response(view)
 
     async def _open_session(
         self,
@@ -173,13 +175,16 @@ class BrowseResource:
         device: str,
         operations: Sequence[Operation] = (),
         secrets: Mapping[str, str] | None = None,
+        *,
+        shares_login: bool = False,
     ) -> BrowseView:
         self._require_capacity()
-        await self._parts.audit.change(caller, "browse", device)
+        await self._parts.audit.change(caller, "browse", device + ", with a shared login" * shares_login)
         ports, files, is_started = self._ports, ExitStack(), False
         try:
             reloads = self._reloads
             proposal = await self._proposals.build(caller, operations, secrets)
+            proposal = msgspec.structs.replace(proposal, shares_login=shares_login)
             running = RunningGateway(
                 site=ports.site(), driver_of_link=ports.host(Devices).driver_of_link, clock=ports.clock
             )

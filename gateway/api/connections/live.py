@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from functools import cache
 from typing import Final
 
+import msgspec
+
 from gateway.api.connections.proposal import Proposal, RunningConnection
 from gateway.api.connections.secret_guard import settings_digest
 from gateway.config.models import Link
@@ -45,9 +47,24 @@ def live_holder(connection: Connection, site: Site, proposal: Proposal) -> Runni
     for running in sorted(proposal.running, key=lambda running: running.path != connection.path):
         is_free = running.is_unused or (running.state is ComponentState.DOWN and running.settings != settings)
         held = [claim for claim in running.claims if claim.is_local or not is_free]
+        if proposal.shares_login and running.path != connection.path:
+            held = [claim for claim in held if not claim.is_login]
         if any(conflicts(mine, theirs) for theirs in held for mine in claims):
             return running
     return None
+
+
+def can_share_login(connection: Connection, site: Site, proposal: Proposal) -> bool:
+    """Return whether a connection that has a holder could be opened with `Proposal.shares_login`. Blocks."""
+    return live_holder(connection, site, msgspec.structs.replace(proposal, shares_login=True)) is None
+
+
+def conflict_reason(connection: Connection, site: Site, holder: RunningConnection) -> str:
+    """Return the `Claim.reason` of a resource that both connections need, or an empty string."""
+    held = {claim.resource for claim in holder.claims}
+    return next(
+        (claim.reason for claim in claims_of(connection, site) if claim.reason and claim.resource in held), ""
+    )
 
 
 def _addresses(host: str) -> frozenset[str]:
@@ -63,12 +80,9 @@ def report_live(connection: Connection, site: Site, holder: RunningConnection, s
     """Record the holder's state as the result of a test, as far as it applies to the tested settings."""
     steps.begin("Running connection")
     prefix = f"the running {holder.label} uses this connection, so no second one was opened"
-    if holder.settings != settings_digest(connection.model):
-        held = {claim.resource for claim in holder.claims}
-        for claim in claims_of(connection, site):
-            if claim.reason and claim.resource in held:
-                prefix = f"the running {holder.label} {claim.reason}, so no connection was opened"
-                break
+    reason = conflict_reason(connection, site, holder)
+    if reason and holder.settings != settings_digest(connection.model):
+        prefix = f"the running {holder.label} {reason}, so no connection was opened"
     state = "up" if holder.state is ComponentState.OK else holder.state.value
     status = f"it is {state}" + (f": {holder.reason}" if holder.reason else "")
     if holder.settings != settings_digest(connection.model):

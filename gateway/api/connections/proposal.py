@@ -48,6 +48,7 @@ class Proposal(msgspec.Struct, frozen=True, kw_only=True):
     typed_texts: tuple[str, ...]  # what the user sent or can read: a secret in these is not a stored one
     running: tuple[RunningConnection, ...]
     permitted: frozenset[str]  # see `secret_guard.permitted_uses`
+    shares_login: bool = False  # the user accepts that a second login may disconnect another entry
 
 
 @contextlib.contextmanager

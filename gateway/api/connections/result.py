@@ -26,6 +26,7 @@ class ConnectionTestResult(msgspec.Struct, frozen=True, kw_only=True):
     live: bool = False  # this is the state of the running connection; no other one was opened
     retype: tuple[str, ...] = ()  # the keys whose stored secrets were withheld
     can_send: bool = False  # a request with `send` also sends a test message
+    can_share_login: bool = False  # only a login that is in use prevents a connection: see `share_login`
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):

@@ -17,7 +17,7 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.loop import loop_factory
 from gateway.aio.pump import explain
 from gateway.api.connections.entries import find_connection
-from gateway.api.connections.live import live_holder, report_live
+from gateway.api.connections.live import can_share_login, live_holder, report_live
 from gateway.api.connections.proposal import proposed_site
 from gateway.api.connections.result import Order, Reply, summarise
 from gateway.api.connections.secret_guard import retype_message, secret_texts, withheld_secrets
@@ -45,7 +45,7 @@ class _Run:
             connection, devices=connection.devices[:DEVICES_MAX]
         )
         self._steps: Final = Steps()
-        self._is_live = False
+        self._is_live = self._can_share_login = False
         self._withheld: tuple[str, ...] = ()
 
     async def reply(self) -> Reply:
@@ -75,6 +75,7 @@ class _Run:
         result = msgspec.structs.replace(
             summarise([_clean(step, secrets) for step in steps.results]),
             live=self._is_live,
+            can_share_login=self._can_share_login,
             retype=self._withheld,
             can_send=self._connection.tester.can_send,
         )
@@ -88,6 +89,8 @@ class _Run:
         steps.begin("")
         if holder is not None:
             self._is_live = True
+            lookup = BlockingCall("lookup", lambda: can_share_login(connection, self._site, proposal))
+            self._can_share_login = await lookup.result()
             report_live(connection, self._site, holder, steps)
             return
         may_send = self._order.may_send and tester.can_send

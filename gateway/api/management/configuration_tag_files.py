@@ -14,16 +14,21 @@ from gateway.aio.threads import Worker
 from gateway.api.management.configuration import with_error_responses
 from gateway.api.management.configuration_draft_files import OpenDraft
 from gateway.api.management.configuration_editor import DraftEditor
+from gateway.api.management.file_inspection import FileFacts, InspectQuery, inspect_file
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.config.editing.entries import Entries
 from gateway.config.editing.operations import Operation
+from gateway.config.editing.short_forms import Settings
+from gateway.config.editing.style import format_inline
 from gateway.config.editing.workspace import Workspace
+from gateway.config.identities import driver_of
+from gateway.config.scalars import clip
 from gateway.core.errors import ConfigError
 from gateway.core.role import Role
 from gateway.pipeline.plan.spreadsheet import csv_table, workbook
-from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
-from gateway.pipeline.plan.tables.tag_table import RowError, TagImport, TagTables
+from gateway.pipeline.plan.tables.site_tags import TagTables
+from gateway.pipeline.plan.tables.tag_sheet import RowError, read_tag_sheet
+from gateway.pipeline.plan.tables.tag_table import TagImport
 
 LISTED_MAX: Final = 200  # tags or errors of each kind in a preview; the others are only counted
 _XLSX: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
@@ -45,6 +50,7 @@ class ImportQuery(msgspec.Struct, frozen=True, kw_only=True):
 
     device: str = ""  # default: the devices that the file names
     file: Annotated[str, msgspec.Meta(max_length=255)] = "table"  # its name, for messages
+    encoding: Annotated[str, msgspec.Meta(max_length=40)] = ""  # of a text file; default: detected
     remove: bool = False  # remove the tags of these devices that have no row
     save: bool = False  # change the draft; otherwise only preview
 
@@ -63,6 +69,8 @@ class ImportPreview(msgspec.Struct, frozen=True, kw_only=True):
 
     openapi_name: ClassVar[str] = "TagImportPreview"
 
+    devices: TagList  # those that are created, each with its settings
+    links: TagList  # likewise
     added: TagList
     changed: TagList  # as `device/tag: key old → new; key old → removed`
     missing: TagList  # tags without a row; they are removed only with `remove`
@@ -103,9 +111,26 @@ class TagFileRoutes:
             query=ImportQuery,
             gives=ImportPreview,
         )
+        yield Route(
+            method="POST",
+            path="/config/tags/inspect",
+            role=Role.ENGINEER,
+            handle=with_error_responses(self._inspect),
+            summary="Get the possible encodings and formats of a file to import, which is the body.",
+            query=InspectQuery,
+            gives=FileFacts,
+        )
+
+    async def _inspect(self, request: Request) -> Response:
+        driver = ""
+        if device := request.fields(InspectQuery).device:
+            driver = await self._editor.read(
+                request.caller, lambda _, workspace: driver_of(workspace.text_at, workspace.kinds, device)
+            )
+        return json_response(await self._worker.run(lambda: inspect_file(request.body, driver)))
 
     def _tables(self, workspace: Workspace, device: str) -> TagTables:
-        tables = TagTables(workspace, Entries(workspace, self._editor.drafts.files().texts.placeholder))
+        tables = TagTables(workspace, self._editor.drafts.files().texts.placeholder)
         if device and device not in tables.devices:
             raise ApiError(404, f"no such device: {device:.200}", field="device")
         return tables
@@ -128,7 +153,7 @@ class TagFileRoutes:
     async def _import(self, request: Request) -> Response:
         query = request.fields(ImportQuery)
         try:
-            sheet = await self._worker.run(lambda: read_tag_sheet(request.body, query.file))
+            sheet = await self._worker.run(lambda: read_tag_sheet(request.body, query.file, query.encoding))
         except ConfigError as error:
             raise ApiError(400, str(error), field="file") from error
         imports: list[TagImport] = []
@@ -156,9 +181,19 @@ class TagFileRoutes:
         return json_response(_preview(imports[0], is_saved=is_saved))
 
 
+def _created(entries: dict[str, Settings]) -> TagList:
+    first = [
+        clip(f"{name}: {', '.join(f'{key} {format_inline(value)}' for key, value in settings.items())}", 300)
+        for name, settings in islice(entries.items(), LISTED_MAX)
+    ]
+    return TagList(len(entries), first)
+
+
 def _preview(result: TagImport, *, is_saved: bool) -> ImportPreview:
     changed = [f"{tag}: {'; '.join(texts)}" for tag, texts in islice(result.changed.items(), LISTED_MAX)]
     return ImportPreview(
+        devices=_created(result.created["devices"]),
+        links=_created(result.created["links"]),
         added=TagList(len(result.added), result.added[:LISTED_MAX]),
         changed=TagList(len(result.changed), changed),
         missing=TagList(len(result.missing), result.missing[:LISTED_MAX]),

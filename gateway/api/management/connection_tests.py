@@ -35,6 +35,7 @@ class ConnectionTestRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_un
     operations: list[Operation] = []
     secrets: dict[str, str] = {}
     send: bool = False  # send a test message, for a recipient
+    share_login: bool = False  # log in even if another running entry has the same user or certificate
 
 
 async def run_in_child(order: Order) -> Reply:
@@ -93,8 +94,10 @@ class ConnectionTests:
 
     async def _test(self, request: Request, body: ConnectionTestRequest) -> ConnectionTestResult:
         caller, entry = request.caller, ".".join(map(str, body.path))
-        await self._audit.change(caller, _ACTION, entry + (", with a test message" if body.send else ""))
+        options = ", with a test message" * body.send + ", with a shared login" * body.share_login
+        await self._audit.change(caller, _ACTION, entry + options)
         proposal = await self._proposals.build(caller, body.operations, body.secrets)
+        proposal = msgspec.structs.replace(proposal, shares_login=body.share_login)
         reply = await run_in_child(Order(proposal=proposal, path=tuple(body.path), may_send=body.send))
         if reply.crash:
             _log.error("connection test crashed", extra={"entry": entry, "trace": reply.crash})

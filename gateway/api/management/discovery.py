@@ -22,6 +22,8 @@ from gateway.api.management.job import DRAFT, JobView
 from gateway.api.management.jobs import Jobs
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
+from gateway.core.encoding.text_files import as_utf8
+from gateway.core.errors import ConfigError
 from gateway.core.role import Role
 
 _UNSAFE_FILE_NAME_CHARACTERS: Final = re.compile(r"[^\w.-]+")
@@ -49,6 +51,7 @@ class Import(msgspec.Struct, frozen=True, kw_only=True):
     format: str
     file: str = ""  # the file name or, for a format that reads from a device, its address
     option: list[str] = []  # `sheet=Values`
+    encoding: str = ""  # of a text file, which the format then gets as UTF-8
 
 
 class EditedTexts(msgspec.Struct, frozen=True, kw_only=True):
@@ -183,11 +186,17 @@ class DiscoveryResource:
         name = _UNSAFE_FILE_NAME_CHARACTERS.sub("_", Path(query.file).name).lstrip(".-")[-100:] or "file"
 
         def store_upload() -> Path:
+            data = request.body
+            if query.encoding and not tool.asks_device:
+                try:
+                    data = as_utf8(data, name, query.encoding)
+                except ConfigError as error:
+                    raise ApiError(400, str(error), field="encoding") from error
             folder = self._jobs.new_folder()
             if tool.asks_device:
                 (folder / _ADDRESS).touch()
             else:
-                (folder / name).write_bytes(request.body)
+                (folder / name).write_bytes(data)
             return folder
 
         folder = await self._worker.run(store_upload)

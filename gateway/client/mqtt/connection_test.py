@@ -91,6 +91,7 @@ def login_claims(
             url.address.host,
             reason=f"logs in to the same host with the same {kind}. A second login could disconnect it, "
             "even on another port of that broker",
+            is_login=kind != "client id",
         )
         for url in urls
         for kind, identity in identities.items()

@@ -6,6 +6,7 @@ const REOPENS_MAX = 3; // within REOPENS_MS; beyond that, another tab is competi
 const REOPENS_MS = 20000;
 
 export class BrowseSession {
+  sharesLogin = false; // the user accepts that a second login may disconnect a running one
   #id = "";
   #opening = null;
   #lostAt = [];
@@ -25,7 +26,7 @@ export class BrowseSession {
 
   async #open() {
     await this.close();
-    const view = await api("POST", "browse", { device: this.device });
+    const view = await api("POST", "browse", { device: this.device, share_login: this.sharesLogin });
     this.#id = view.id;
     this.onOpen(view);
     return view;

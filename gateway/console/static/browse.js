@@ -1,6 +1,6 @@
 // The page "Find tags": live values, device maps and imported files on one side, the picked tags on the other.
 
-import { offerImport, showMaps } from "./browse-files.js";
+import { importedTags, showMaps } from "./browse-files.js";
 import { Picks, keysText } from "./browse-picks.js";
 import { BrowseSession } from "./browse-session.js";
 import { LiveTable } from "./browse-table.js";
@@ -36,15 +36,26 @@ function showDevice(opened) {
   showMaps(view, device, (map) => showNextSteps(`The draft now uses the map ${map.name} for ${device}.`));
   showDefaults().catch((error) => showNotice(part("defaults"), `The device's defaults are unknown: ${error.message}`));
   page.querySelector("[data-source=map]").hidden = !view.maps.length;
-  page.querySelector("[data-source=file]").hidden = !view.formats.length;
-  page.querySelector(".tabs").hidden = !view.maps.length && !view.formats.length;
+  part("share-login").hidden = !view.can_share_login;
+  page.querySelector(".tabs").hidden = !view.maps.length;
   part("settings").hidden = false;
   part("scroll").hidden = settings.hidden = part("help").hidden = !view.id;
   showNotice(part("notice"), view.id ? "" : `No live values: ${view.unavailable}`);
-  if (!previous) offerImport(view.formats, picks);
+  const job = new URLSearchParams(location.search).get("found");
+  if (job) pickImported(job);
   if (JSON.stringify([previous?.parameters, previous?.can_filter]) !== JSON.stringify([view.parameters, view.can_filter])) showSettings();
   page.hidden = false;
   useSource(source);
+}
+
+async function pickImported(job) {
+  history.replaceState(null, "", location.pathname);
+  try {
+    picks.add(await importedTags(job));
+    part("picks").scrollIntoView({ block: "nearest" });
+  } catch (error) {
+    showNotice(part("picks-failure"), error.message);
+  }
 }
 
 /** Warns about keys that the device or its template adds to every tag, because they may change the values. */
@@ -57,9 +68,9 @@ async function showDefaults() {
 }
 
 function showSettings() {
-  const control = ({ name, default: value, choices, low, high }) => (choices.length
+  const control = ({ name, default: value, choices, low, high, accepts_text: isText }) => (choices.length
     ? element("select", { name }, choices.map(([choice, label]) => element("option", { value: choice, selected: choice === value }, label)))
-    : element("input", { name, type: "number", min: String(low), max: String(high), value: String(value), required: true }));
+    : element("input", { name, ...(isText ? { size: "9", maxlength: "40", autocomplete: "off" } : { type: "number", min: String(low), max: String(high) }), value: String(value), required: true }));
   settings.replaceChildren(...view.parameters.map((parameter) => element("label", { title: parameter.help || null }, parameter.label, control(parameter))),
     ...(view.can_filter ? [element("input", { type: "search", maxlength: "200", placeholder: "Filter", "aria-label": "Filter" })] : []));
   applySettings();
@@ -68,7 +79,7 @@ function showSettings() {
 function applySettings() {
   clearTimeout(typing);
   if (!settings.reportValidity()) return;
-  const valueOf = ({ name, choices }) => (choices.length ? settings.elements[name].value : Number(settings.elements[name].value));
+  const valueOf = ({ name, choices, accepts_text: isText }) => (choices.length || isText ? settings.elements[name].value : Number(settings.elements[name].value));
   const text = settings.querySelector("[type=search]")?.value.trim() || "";
   table.select(Object.fromEntries(view.parameters.map((parameter) => [parameter.name, valueOf(parameter)])), text);
 }
@@ -122,6 +133,12 @@ settings.addEventListener("keydown", (event) => event.key === "Enter" && applySe
 settings.addEventListener("change", ({ target }) => (target.type !== "search") && applySettings());
 for (const tab of page.querySelectorAll("[data-source]")) tab.addEventListener("click", () => useSource(tab.dataset.source));
 picks.addEventListener("added", ({ detail: count }) => showNextSteps(`${count} ${count === 1 ? "tag was" : "tags were"} added to the draft.`));
+part("import").addEventListener("click", async () => (await import("./import-dialog.js")).openImport(device, pickImported));
+part("add-tag").addEventListener("click", async () => (await import("./entry-form.js")).openForm({ kind: "tag", path: ["devices", device, "tags"] }));
+part("share-login").addEventListener("click", () => {
+  session.sharesLogin = true;
+  load();
+});
 part("apply").addEventListener("click", review);
 part("failure").querySelector("button").addEventListener("click", load);
 document.body.addEventListener("draft-changed", () => {

@@ -346,7 +346,9 @@ async function reopen(texts, revision = null) {
 // Results of scans and imports
 
 document.getElementById("find").onclick = async () => (await import("./discovery.js")).scan();
-document.getElementById("import").onclick = async () => (await import("./discovery.js")).importFile();
+document.getElementById("import").onclick = async () => {
+  if (await (await import("./import-dialog.js")).openImport("", openJobResult)) draftChannel.onmessage();
+};
 
 async function openJobResult(job) {
   history.replaceState(null, "", location.pathname); // a reload then shows the draft

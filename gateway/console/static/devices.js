@@ -18,7 +18,7 @@ const ACTIONS = {
   "edit-template": async ({ name }) => (await deviceActions()).editTemplate(name),
   "remove-template": async ({ name }) => (await deviceActions()).removeTemplate(name),
   export: async () => (await import("./tag-files.js")).exportTags(device),
-  import: async () => (await import("./tag-files.js")).importTags(device),
+  import: async () => (await import("./import-dialog.js")).openImport(device),
   "edit-selected": async () => (await import("./entry-bulk.js")).editTags(device, selected()),
   "remove-selected": async () => (await import("./entry-bulk.js")).removeTags(device, selected()),
 };

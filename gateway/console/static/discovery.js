@@ -1,4 +1,4 @@
-// Discovers devices on a link, or imports register lists and other programs' configurations. Each runs as a job that yields a draft.
+// Discovers devices on a link. A scan runs as a job that yields a draft.
 
 import { api, base } from "./console.js";
 import { element } from "./elements.js";
@@ -70,7 +70,7 @@ const STATE_TEXTS = { running: "is running", done: "has finished", failed: "prod
 function showProgress(job) {
   const dialog = show("", element("p", { className: "says", role: "status" }), element("pre", { className: "lines", tabIndex: 0 }), element("div", { className: "actions" }));
   const [title, state, lines, actions] = dialog.children;
-  title.textContent = `${job.what === "scan" ? "Scan of" : "Import of"} ${job.about}`;
+  title.textContent = `Scan of ${job.about}`;
   const isShown = () => dialog.open && lines.isConnected;
   const draw = (current) => {
     state.textContent = `The ${current.what} ${STATE_TEXTS[current.state]}.`;
@@ -119,50 +119,3 @@ export async function scan(link = null) {
 
 /** Returns whether links of this driver can be scanned. */
 export const canScan = async (driver) => (await api("GET", "discovery")).scans.some(({ name }) => name === driver);
-
-const BY_SUFFIX = { xlsx: "csv", xlsm: "csv", xlsb: "csv", xls: "csv", ods: "csv", tsv: "csv", conf: "telegraf", toml: "telegraf", dcf: "eds" };
-
-/** Returns the import format that a file's name suggests. It may not exist. */
-export function formatOfFile(name = "") {
-  const suffix = name.split(".").pop().toLowerCase();
-  return BY_SUFFIX[suffix] || suffix;
-}
-
-/** Opens the dialog that imports from a file or from a self-describing device. */
-export async function importFile() {
-  const { imports } = await api("GET", "discovery");
-  const format = element("select", { name: "format" }, imports.map(({ name, note }) => element("option", { value: name }, name, note ? ` (${note})` : "")));
-  const file = element("input", { name: "file", type: "file" });
-  const address = element("input", { name: "address", autocomplete: "off", placeholder: "10.0.0.30" });
-  const password = element("input", { name: "password", type: "password", autocomplete: "off" });
-  const sourceFields = [element("label", {}, "File", file), element("div", {}, element("label", {}, "Device address", address),
-    element("label", {}, "Password, if an option below names a user", password),
-    element("p", { className: "hint" }, "This imports every variable. To pick some from a tree, ",
-      element("a", { href: new URL("devices?add=device", base).href }, "add the device"), " and choose Find tags."))];
-  const options = element("div");
-  const tool = () => imports.find((importer) => importer.name === format.value);
-  const updateFields = () => {
-    sourceFields[0].hidden = file.disabled = Boolean(tool().asks_device);
-    sourceFields[1].hidden = address.disabled = !tool().asks_device;
-    file.required = address.required = true;
-    const toolOptions = tool().options || [];
-    options.replaceChildren(...(toolOptions.length ? [element("details", {}, element("summary", {}, "Options"), toolOptions.map(field))] : []));
-  };
-  format.addEventListener("change", updateFields);
-  file.addEventListener("change", () => {
-    const name = formatOfFile(file.files[0]?.name);
-    if (!imports.some((importer) => importer.name === name)) return;
-    format.value = name;
-    updateFields();
-  });
-  updateFields();
-  showForm("Import", [
-    hint("Import a register list, a data sheet or another program's configuration as a draft. Nothing is applied until you have reviewed it."),
-    sourceFields, element("label", {}, "Format", format), options,
-  ], async (form) => {
-    const isDevice = tool().asks_device;
-    const content = isDevice ? new Blob([password.value]) : file.files[0];
-    const query = new URLSearchParams([["format", format.value], ["file", isDevice ? address.value.trim() : content.name], ...chosen(form).map((pair) => ["option", pair.join("=")])]);
-    return api("POST", `import?${query}`, content);
-  });
-}

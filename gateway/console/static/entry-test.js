@@ -27,12 +27,13 @@ export function connectionTest(attempt, retype) {
     result.replaceChildren();
     delete result.dataset.outcome;
   };
-  const run = (send) => ({ currentTarget }) => attempt(currentTarget, async (request) => {
+  const run = (send, sharesLogin = false) => ({ currentTarget }) => attempt(currentTarget, async (request) => {
     if (!send) clear();
     const before = edits;
-    const outcome = await api("POST", "config/test", { ...request, send });
+    const outcome = await api("POST", "config/test", { ...request, send, share_login: sharesLogin });
     if (edits !== before) return; // the result is for settings that the form no longer has
     result.replaceChildren(...resultNodes(outcome), outcome.can_send ? element("p", {}, button("Send a test message", run(true))) : "");
+    if (outcome.can_share_login) result.append(element("p", {}, button("Log in anyway", run(false, true))));
     result.dataset.outcome = outcome.outcome;
     result.scrollIntoView({ block: "nearest" });
     retype(outcome.retype);

@@ -12,10 +12,10 @@ from typing import Final
 
 from gateway.config.document_edits import Lookup
 from gateway.config.scalars import choice
+from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.tag_cells import clean_cell
 from gateway.pipeline.plan.tables.tag_sheet import csv_rows
-from gateway.pipeline.plan.tables.text import decodings
 from gateway.pipeline.plan.tables.workbook import Row, is_workbook
 
 # Limit (Documents): Rows below the header of a `lookup` table.
@@ -38,9 +38,9 @@ def read_lookup_table(data: bytes, lookup: Lookup, warn: Callable[[str, str], No
     if is_workbook(data):
         raise ValueError(f"found a workbook in {name}, expected a CSV table: save it as CSV UTF-8")
     try:
-        text, guessed = next(decodings(data, name, None))
-        if guessed:
-            warn(f"text in {name} that is not UTF-8 and is read as {guessed}", "a table saved as CSV UTF-8")
+        text, encoding, guessed_line, _ = decode_file(data, name)
+        if guessed_line:
+            warn(f"text in {name} that is not UTF-8 and is read as {encoding}", "a table saved as CSV UTF-8")
         return _table(_rows(text.removesuffix("\x1a"), name), lookup, warn)
     except ConfigError as error:
         position, _, reason = str(error).partition(": found ")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import socket
 import sys
 import time
@@ -15,6 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from gateway.config.bounded_read import read_bounded
+from gateway.core.encoding.text_files import marked_encoding
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import duration
 from gateway.fleet import joining
@@ -169,8 +169,8 @@ def _read_ca_certificates(file: Path) -> bytes:
     """Read CA certificates from a PEM or DER file and return them as normalised PEM."""
     try:
         data = read_bounded(file, AUTHORITY_BYTES_MAX)
-        if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-            data = data.decode("utf-16").encode()
+        if encoding := marked_encoding(data):
+            data = data.decode(encoding, "replace").encode()
         is_pem = b"-----BEGIN" in data
         certificates = (
             x509.load_pem_x509_certificates(data) if is_pem else [x509.load_der_x509_certificate(data)]

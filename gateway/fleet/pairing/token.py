@@ -8,13 +8,13 @@ accepts only that root.
 from __future__ import annotations
 
 import base64
-import codecs
 import hashlib
 from typing import Annotated, Final, TypeAlias
 
 import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.text_files import decode_fixed
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Name, Sha256
 
@@ -83,8 +83,7 @@ def parse_token(file: bytes) -> EnrolmentToken:
     expected = "expected the output of `gateway fleet token create`"
     if len(file) > TOKEN_BYTES_MAX:
         raise FleetError(f"found more than {TOKEN_BYTES_MAX:,} bytes, {expected}")
-    is_utf16 = file.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = "".join(file.decode("utf-16" if is_utf16 else "utf-8-sig", "replace").split()).strip("\"'")
+    text = "".join(decode_fixed(file).text.split()).strip("\"'")
     if not text.startswith(PREFIX):
         raise FleetError(f"found {'no enrolment token' if text else 'nothing'}, {expected}")
     damaged = FleetError(f"found an incomplete or damaged enrolment token, {expected}")

@@ -13,6 +13,7 @@ from gateway.config.files import MAIN_FILE
 from gateway.config.inline_secrets import find_suspects
 from gateway.config.scalars import did_you_mean
 from gateway.config.yaml_files import SUFFIXES
+from gateway.core.encoding.text_files import marked_encoding
 from gateway.core.formatting import first_few
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
@@ -42,7 +43,7 @@ def read_members(path: Path) -> list[Member]:
     """Read a JSON list of `Member` as printed by `gateway fleet members`. Raises `FleetError`."""
     try:
         data = read_bounded(path)
-        text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
+        text = data.decode(marked_encoding(data) or "utf-8")
         return msgspec.json.decode(text, type=list[Member])
     except OSError as error:
         raise FleetError(f"cannot read {path}: {error.strerror}") from error

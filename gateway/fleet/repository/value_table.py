@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from gateway.config.bounded_read import read_bounded
+from gateway.core.encoding.text_files import decode_fixed
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import NAME_PATTERN
 
@@ -99,24 +100,11 @@ def _describe_skipped(positions: list[str]) -> str:
 def _decode(data: bytes, path: Path) -> tuple[str, tuple[str, ...]]:
     if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
         raise FleetError(f"{path}: found a spreadsheet workbook, expected a CSV table: save it as CSV UTF-8")
-    encoding = "utf-8-sig"
-    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        encoding = "utf-16"
-    elif b"\0" in data[:2]:
-        encoding = "utf-16-le" if data[0] else "utf-16-be"
-    try:
-        return data.decode(encoding), ()
-    except UnicodeDecodeError as error:
-        if encoding != "utf-8-sig" or re.search(rb"[\0\x81\x8d\x8f\x90\x9d]", data):
-            raise FleetError(
-                f"{path}: found bytes that are not text, expected a CSV table: save it as CSV UTF-8"
-            ) from None
-        line = data.count(b"\n", 0, error.start) + 1
-        warning = (
-            f"{path}:{line}: the text is not UTF-8 and is read as Windows-1252. If that is wrong, "
-            "save it as CSV UTF-8"
-        )
-        return data.decode("cp1252"), (warning,)
+    text, encoding, line, _ = decode_fixed(data)
+    if text != data.decode(encoding, "ignore") or (line and "\0" in text):
+        raise FleetError(f"{path}: found bytes that are not text, expected a CSV table: save it as CSV UTF-8")
+    warning = "the text is not UTF-8 and is read as Windows-1252. If that is wrong, save it as CSV UTF-8"
+    return text, (f"{path}:{line}: {warning}",) if line else ()
 
 
 def _find_header(lines: list[str], path: Path) -> tuple[int, str, list[str]]:

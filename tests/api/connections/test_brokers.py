@@ -77,6 +77,36 @@ def test_the_running_uplink_keeps_its_connection(tmp_path, config, keys, is_live
     assert "already connected" not in broker.log
 
 
+def test_a_device_may_share_the_login_of_an_uplink_on_request(tmp_path):
+    async def main(tap):
+        link = {"driver": "mqtt", "url": f"mqtt://{tap.address}", "username": "anna"}
+        async with running(
+            tmp_path, f"uplinks:\n  u: {{kind: mqtt, url: '{link['url']}', username: anna}}\n"
+        ) as rig:
+            await rig.until_state("uplink/u", "ok")
+            operations = [
+                {"op": "add", "path": ["links", "l"], "value": link},
+                {"op": "add", "path": ["devices", "d"], "value": {"link": "l", "topic": "a"}},
+            ]
+            assert (await rig.request("POST /config/edits", {"operations": operations}))[0] == 200
+            assert (await rig.test("devices.d"))["can_share_login"]
+            view = (await rig.request("POST /browse", {"device": "d"}))[1]
+            assert (view["id"], view["can_share_login"], "same user" in view["unavailable"]) == (
+                "",
+                True,
+                True,
+            )
+            itself = await rig.test("uplinks.u", share_login=True)
+            assert (itself["live"], itself["can_share_login"], len(tap.connections)) == (True, False, 1)
+
+            assert_result(await rig.test("devices.d", share_login=True), "passed")
+            view = (await rig.request("POST /browse", {"device": "d", "share_login": True}))[1]
+            assert "Connected" in (await rig.request(f"POST /browse/{view['id']}/page", {}))[1]["notice"]
+
+    with mosquitto(tmp_path, "") as broker, tapping(broker.port) as tap:
+        asyncio.run(main(tap))
+
+
 def test_a_tls_failure_names_its_cause(tmp_path):
     authority = Authority(tmp_path, "ca")
     cert, key = authority.issue("broker")

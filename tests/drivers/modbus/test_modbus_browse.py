@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import random
 import socket
 import struct
 
@@ -13,7 +14,7 @@ from hypothesis import strategies as st
 
 from drivers.modbus.browse.interpretations import VIEWS
 from drivers.modbus.browse.ranges import Cause, Failure, RangeReader
-from gateway.core.errors import LinkError
+from gateway.core.errors import ConfigError, LinkError
 from tests.drivers.browse_rig import (
     browsing,
     by_label,
@@ -92,6 +93,36 @@ def test_each_tag_reads_exactly_the_value_that_was_shown(link, tmp_path, view):
     assert columns == set(VIEWS[view][1])
     values = asyncio.run(read_as_tags(tmp_path, link, device, shown))
     assert [repr(value) for value in values] == [repr(cell.value) for cell in shown]
+
+
+@pytest.mark.parametrize("order", ["ABCD", "CDAB"])
+@pytest.mark.parametrize("first", [0, 1, 2])
+def test_each_of_adjacent_floats_is_highlighted_once(tmp_path, order, first):
+    require("pymodbus")
+    generator, registers = random.Random(first), [0] * first
+    for _ in range(6):
+        pair = words(struct.pack(">f", generator.uniform(225, 235)))
+        registers += pair if order == "ABCD" else pair[::-1]
+    with pymodbus_server(unit=1, bits=[COILS, COILS], words=[registers + [0] * 8, [0]]) as port:
+        page = grid(site_of(tmp_path, {"driver": "modbus", "host": f"127.0.0.1:{port}"}, {"unit": 1}))
+    assert [cell.keys for node in page.nodes for cell in node.candidates if cell and cell.is_plausible] == [
+        {"at": f"hr:{first + 2 * number}", "type": "float32", "order": order} for number in range(6)
+    ]
+
+
+def test_the_first_address_is_typed_as_in_a_tag(link, tmp_path):
+    site = site_of(tmp_path, link, {"unit": 1})
+    starts = {
+        "40001": "hr:0",
+        " 20": "hr:20",
+        "0x14": "hr:20",
+        "30002": "ir:1",
+        "ir:2": "ir:2",
+        40001: "hr:40001",
+    }
+    assert {start: grid(site, start=start, count=1).nodes[0].id for start in starts} == starts
+    with pytest.raises(ConfigError, match="hr:20000"):
+        grid(site, start="20000")
 
 
 def test_coils_and_forbidden_addresses(link, tmp_path):

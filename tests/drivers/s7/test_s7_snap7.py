@@ -11,6 +11,7 @@ import pytest
 
 from drivers.s7 import driver
 from gateway.features.demo.ports import free_port
+from tests.drivers.browse_rig import browsing, read_page, site_of
 from tests.drivers.s7.s7_site import parts_of, running
 from tests.line_peer import LinePeer, line_peer
 from tests.peers import require
@@ -246,3 +247,15 @@ async def test_write_without_response_is_unknown_and_not_retried(plc, tmp_path):
         assert (await site.write("step", 9)).startswith("unknown no response within")
         await site.shows(step=9)
     assert len(writes) == 1
+
+
+@in_a_loop
+async def test_find_tags_shows_a_block_and_the_flags_to_their_ends(plc, tmp_path):
+    plc.send_request("add DB77 11")
+    plc.send_request("set DB77 4 41abae14")
+    link = {"driver": "s7", "host": f"127.0.0.1:{plc.port}", "slot": 2, "timeout": "30s"}
+    async with browsing(site_of(tmp_path, link, {})) as browser:
+        page = await read_page(browser, parameters={"db": 77})
+        assert (page.total, page.nodes[2].candidates[4].value) == (6, 21.46)
+        page = await read_page(browser, parameters={"area": "M", "view": "bits"})
+        assert (page.total, page.nodes[2].candidates[1].keys) == (64, {"at": "M2.1", "type": "bool"})

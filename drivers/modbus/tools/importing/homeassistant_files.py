@@ -17,6 +17,7 @@ from drivers.modbus.tools.importing.homeassistant_yaml import Tagged, read_yaml
 from gateway.config.reader import FILE_BYTES_MAX
 from gateway.config.scalars import clip
 from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence
+from gateway.core.encoding.text_files import decode_unicode
 from gateway.core.errors import ConfigError
 
 _NODES_MAX: Final = 1_000_000  # counted with all aliases expanded
@@ -47,13 +48,7 @@ class HomeAssistantFiles:
         """Parse one file without resolving its includes; see `follow`. Raises `ConfigError`."""
         if len(data) > FILE_BYTES_MAX:
             raise ConfigError(f"{file}:1:1: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
-        try:
-            text = data.decode("utf-16" if data[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig")
-        except UnicodeDecodeError as error:
-            line = data.count(b"\n", 0, error.start) + 1
-            problem = f"found byte 0x{data[error.start]:02x}"
-            raise ConfigError(f"{file}:{line}:1: {problem}, expected UTF-8 text") from None
-        return read_yaml(text, file)
+        return read_yaml(decode_unicode(data, file), file)
 
     def follow(self, node: Node) -> Node:
         """Return the tree with all includes and secrets resolved.

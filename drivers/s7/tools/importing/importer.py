@@ -31,9 +31,9 @@ from gateway.config.scalars import choice, clip
 from gateway.config.tree import FilePosition
 from gateway.config.tree import Mapping as Tree
 from gateway.config.values import NAME_SIZE_MAX
+from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.core.formatting import format_count
-from gateway.pipeline.plan.tables.text import decodings
 from gateway.pipeline.plan.tables.workbook import is_workbook
 
 _LINK: Final = "plc"
@@ -159,11 +159,11 @@ class _Importer:
         self._count = 0
 
     def decode(self, data: bytes, file: str, encoding: str | None) -> str:
-        text, assumed = next(decodings(data, file, encoding))
-        if assumed:
+        text, encoding, guessed_line, _ = decode_file(data, file, encoding)
+        if guessed_line:
             self._remark(
                 FilePosition(file, 1, 1),
-                f"the file is not UTF-8 and is read as {assumed}: check the names and descriptions. "
+                f"the file is not UTF-8 and is read as {encoding}: check the names and descriptions. "
                 "To override, use --encoding NAME",
             )
         return unicodedata.normalize("NFC", text).replace("\ufeff", "").rstrip("\x1a")

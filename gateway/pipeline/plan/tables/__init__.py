@@ -1,5 +1,5 @@
 """Tags as CSV files and workbooks, and the table readers that importers share.
 
-Start with `tag_table`, which converts between tags and rows. `tag_sheet` finds the rows of a file, `text`
-decodes text files, and `workbook` reads sheets.
+Start with `site_tags`, which converts tags to rows, and `tag_table`, which imports rows. `tag_sheet` finds
+the rows of a file, and `workbook` reads sheets.
 """

@@ -7,13 +7,13 @@ import io
 import re
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import Final
+from typing import ClassVar, Final
 
 import msgspec
 
+from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.tag_cells import clean_cell
-from gateway.pipeline.plan.tables.text import decodings
 from gateway.pipeline.plan.tables.workbook import Row, is_workbook, read_sheets
 
 DEVICE: Final = "device"
@@ -24,7 +24,20 @@ ROWS_MAX: Final = 100_000
 _TITLE_ROWS_MAX: Final = 20
 _SEPARATORS: Final = ",;\t|"
 _ALIASES: Final = {"name": TAG, "tag_name": TAG, "address": "at"}
-_NO_HEADER: Final = "found no header with the column 'tag', expected one such as device,tag,at,type,unit"
+_NO_HEADER: Final = (
+    "found no header with the column 'tag', expected one such as device,tag,at,type,unit, or "
+    "device,link,unit,use for a list of devices"
+)
+
+
+class RowError(msgspec.Struct, frozen=True):
+    """An error in an imported table. `row` is 0 and `column` is empty where they do not apply."""
+
+    openapi_name: ClassVar[str] = "TagRowError"
+
+    row: int
+    column: str
+    text: str
 
 
 class TagSheet(msgspec.Struct, frozen=True):
@@ -33,9 +46,10 @@ class TagSheet(msgspec.Struct, frozen=True):
     header: Row  # normalised titles
     rows: list[Row]
     notes: list[str]
+    is_native: bool  # it has the titles of an export, unlike a vendor's register list
 
 
-def read_tag_sheet(data: bytes, file: str) -> TagSheet:
+def read_tag_sheet(data: bytes, file: str, encoding: str | None = None) -> TagSheet:
     """Read a table of tags. Blocks. Raises `ConfigError`."""
     notes: list[str] = []
     if is_workbook(data):
@@ -45,8 +59,8 @@ def read_tag_sheet(data: bytes, file: str) -> TagSheet:
             notes.append(f"Only the sheet {tables[0][0]} is read, not {', '.join(n for n, _ in tables[1:])}.")
         rows = tables[0][1] if tables else []
     else:
-        text, encoding = next(decodings(data, file, None))
-        if encoding:
+        text, encoding, guessed_line, _ = decode_file(data, file, encoding)
+        if guessed_line:
             notes.append(f"The file is not UTF-8 and is read as {encoding}: check units and descriptions.")
         rows = _text_rows(text.removesuffix("\x1a"), file)
     index = _header_index(rows)
@@ -58,12 +72,25 @@ def read_tag_sheet(data: bytes, file: str) -> TagSheet:
     body = [row for row in body if any(row.cells) and not _is_header_again(row, header)]
     if len(body) > ROWS_MAX:
         raise ConfigError(f"{file}: found more than {ROWS_MAX} rows, expected at most that many")
-    return TagSheet(header, body, notes)
+    written = {clean_cell(cell).casefold() for cell in rows[index].cells}
+    is_native = "address" not in written and not written.isdisjoint({TAG, DEVICE})
+    return TagSheet(header, body, notes, is_native)
+
+
+def cell_at(row: Row, at: int) -> str:
+    """Return a cell, which is empty beyond the end of its row."""
+    return row.cells[at] if at < len(row.cells) else ""
 
 
 def _titles(row: Row) -> list[str]:
     titles = [re.sub(r"[\s-]+", "_", clean_cell(cell).casefold()) for cell in row.cells]
     return [title if _ALIASES.get(title, title) in titles else _ALIASES[title] for title in titles]
+
+
+def _is_header(titles: list[str]) -> bool:
+    """Return whether titles are those of a table of tags, or of a list of devices."""
+    keys = {title.removeprefix(f"{DEVICE}.") for title in titles}
+    return TAG in titles or (DEVICE in titles and not keys.isdisjoint({"link", "host", "use"}))
 
 
 def _is_header_again(row: Row, header: Row) -> bool:
@@ -72,7 +99,7 @@ def _is_header_again(row: Row, header: Row) -> bool:
 
 def _header_index(rows: Sequence[Row]) -> int | None:
     """Return the index of the header, which title rows may precede."""
-    headers = [index for index, row in enumerate(rows[:_TITLE_ROWS_MAX]) if TAG in _titles(row)]
+    headers = [index for index, row in enumerate(rows[:_TITLE_ROWS_MAX]) if _is_header(_titles(row))]
     return next(
         (index for index in headers if sum(map(bool, rows[index].cells)) > 1), next(iter(headers), None)
     )

@@ -1,102 +1,29 @@
-"""The tags of a configuration as a table, and the operations that make them match an imported table."""
+"""The operations that make a configuration match an imported table."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
-import msgspec
-
-from gateway.config.editing.document import Path, is_same
-from gateway.config.editing.entries import Entries, tag_nodes
-from gateway.config.editing.inherited import inherited_tag, template_tags
+from gateway.config.editing.document import EditError, Path, is_same
+from gateway.config.editing.inherited import inherited_tag
 from gateway.config.editing.operations import Operation
-from gateway.config.editing.short_forms import override_for, updated
+from gateway.config.editing.short_forms import Settings, merged, updated
 from gateway.config.editing.style import format_inline
-from gateway.config.editing.workspace import Workspace
-from gateway.config.identities import device_takes_uid
 from gateway.config.model import UID
 from gateway.config.repeat import NUMBER
 from gateway.config.scalars import clip, did_you_mean
-from gateway.config.tree import Mapping, Scalar, merge_nodes, to_python
 from gateway.config.virtual import VIRTUAL_KEYS
-from gateway.pipeline.plan.spreadsheet import Cell
+from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables import tag_cells
+from gateway.pipeline.plan.tables.copied_defaults import with_defaults_of
+from gateway.pipeline.plan.tables.device_columns import DeviceColumns
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT
-from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, TagSheet
+from gateway.pipeline.plan.tables.site_tags import FIRST_COLUMNS, Tags, TagTables
+from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, TagSheet, cell_at
 from gateway.pipeline.plan.tables.workbook import Row
 
-_FIRST_COLUMNS: Final = ("at", "type", "unit", "description")
 _HINTS_MAX: Final = 20
 _SHOWN_CHARACTERS: Final = 300  # of a value in the preview
-Tags = dict[str, dict[str, Any]]
-
-
-class RowError(msgspec.Struct, frozen=True):
-    """An error in an imported table. `row` is 0 and `column` is empty where they do not apply."""
-
-    openapi_name: ClassVar[str] = "TagRowError"
-
-    row: int
-    column: str
-    text: str
-
-
-class TagTables:
-    """The tags of a workspace's devices, including those from templates. Every method blocks."""
-
-    def __init__(self, workspace: Workspace, entries: Entries) -> None:
-        self.workspace: Final = workspace
-        self._entries: Final = entries
-        section = workspace.node_at(("devices",))
-        self.devices: Final = [str(name) for name in section.items] if isinstance(section, Mapping) else []
-
-    def template(self, device: str) -> object:
-        """Return the value of a device's `use`."""
-        use = self.workspace.node_at(("devices", device, "use"))
-        return use.value if isinstance(use, Scalar) else None
-
-    def tags(self, device: str) -> Tags:
-        """Return a device's tags as they are written, without defaults and with inline secrets hidden."""
-        nodes = dict(tag_nodes(template_tags(self.workspace, self.template(device))))
-        for name, node in tag_nodes(self.workspace.node_at(("devices", device, "tags"))):
-            base = nodes.get(name)
-            nodes[name] = (
-                merge_nodes(base, node) if isinstance(base, Mapping) and isinstance(node, Mapping) else node
-            )
-        tags = {str(name): to_python(node) for name, node in nodes.items() if isinstance(node, Mapping)}
-        with_urls = {name: tag for name, tag in tags.items() if "://" in repr(tag)}
-        if with_urls:
-            tags |= self._entries.values.hide(("devices", device, "tags"), with_urls)
-        return tags
-
-    def override(self, device: str, name: str, wanted: dict[str, Any]) -> Any:
-        """Return what a device must write so that a tag of its template has the wanted settings."""
-        path = ("devices", device, "tags", name)
-        nodes = map(self.workspace.node_at, (("templates", str(self.template(device)), *path[2:]), path))
-        base, own = (None if node is None else to_python(node) for node in nodes)
-        if "://" in repr((base, own)):
-            base, own = (self._entries.values.hide(path, value) for value in (base, own))
-        return override_for(base, own, wanted)
-
-    def takes_uid(self, device: str) -> bool:
-        """Return whether `uid` is the identity of a device's tags."""
-        return device_takes_uid(self.workspace.text_at, self.workspace.kinds, device, "tag")
-
-    def is_key(self, key: str) -> bool:
-        """Return whether a tag of one of the site's drivers can have a key."""
-        shape = self._entries.values.shape_at(("devices", "", "tags", "", key))
-        return shape is not None or key in {*VIRTUAL_KEYS, "repeat"}
-
-    def table(self, devices: Iterable[str]) -> tuple[list[str], list[list[Cell]]]:
-        """Return the column titles and one row for each tag."""
-        tags = [(device, name, tag) for device in devices for name, tag in self.tags(device).items()]
-        keys = list(dict.fromkeys([*_FIRST_COLUMNS, *(key for _, _, tag in tags for key in tag)]))
-        rows: list[list[Cell]] = [
-            [device, name, *(tag_cells.cell_of(key, tag[key]) if key in tag else None for key in keys)]
-            for device, name, tag in tags
-        ]
-        return [DEVICE, TAG, *map(str, keys)], rows
 
 
 class TagImport:
@@ -116,20 +43,25 @@ class TagImport:
         self.changed: Final[dict[str, list[str]]] = {}  # a description of each change, by device/tag
         self.missing: Final[list[str]] = []
         self.unchanged = 0
-        self._tables: Final = tables
+        self.created: Final[dict[str, dict[str, Settings]]] = {"devices": {}, "links": {}}
+        self._tables = tables  # with the new devices, once they are known
+        self._header: Final = sheet.header
         self._rows: Final[dict[tuple[str, str], int]] = {}
         self._tags: Final[dict[str, Tags]] = {}
         self._devices: Final = set(tables.devices)
-        self._hints: Final[dict[str, str]] = {}  # for unknown devices
+        self._unknown: Final[set[str]] = set()  # devices that have been reported
+        self._copied_from = ""  # the device of the file, if its rows are imported into another
+        self._defaults: Final[dict[tuple[str, str, str], tuple[Settings, Settings] | None]] = {}
+        self._device_columns: Final = DeviceColumns(tables, sheet.header, self.errors)
+        self._check_header(device)
+        rows = self._rows_by_device(sheet.rows, device)
+        if not self.errors and not self._copied_from:
+            self._create_devices(rows)
         self._columns: Final = self._read_header(sheet.header)
         numbers = [at for key, at in self._columns.items() if not tag_cells.is_text_key(key)]
-        self._uses_commas: Final = any(
-            tag_cells.has_decimal_comma(_cell(row, at)) for row in sheet.rows for at in numbers
-        )
-        if DEVICE not in self._columns and not device:
-            self.errors.append(RowError(sheet.header.number, "", "found no column 'device', expected one"))
+        self._uses_commas: Final = _uses_commas(rows, numbers)
         if not self.errors:
-            for name, row in self._rows_by_device(sheet.rows, device):
+            for name, row in rows:
                 self._read_row(name, row, sheet.header)
             self._find_missing(removes=removes)
 
@@ -137,41 +69,66 @@ class TagImport:
         """Return an error at the row and column of a field path."""
         _, device, _, tag, key = (*map(str, path), "", "", "", "", "")[:5]
         row = self._rows.get((device, tag), 0) if path[:1] == ("devices",) else 0
-        return RowError(row, (key or TAG) if row else "", text)
+        return RowError(row, key or TAG, text) if row else self._device_columns.locate(path, text)
+
+    def _check_header(self, device: str) -> None:
+        header = self._header
+        if DEVICE not in header.cells and not device:
+            self.errors.append(RowError(header.number, "", "found no column 'device', expected one"))
+        if TAG not in header.cells and device:
+            text = "found a list of devices, expected tags: import it on the Devices page"
+            self.errors.append(RowError(header.number, "", text))
+
+    def _create_devices(self, rows: list[tuple[str, Row]]) -> None:
+        columns = self._device_columns
+        operations = columns.operations(rows, uses_commas=_uses_commas(rows, list(columns.columns)))
+        self.notes.extend(columns.notes())
+        if operations and not self.errors:
+            try:
+                self._tables = self._tables.after(operations)  # which have their maps and drivers
+            except EditError as error:
+                self.errors.append(columns.locate(error.path, str(error)))
+            self.operations.extend(operations)
+            for operation in operations:
+                section, name = map(str, operation.path)
+                self.created[section][name] = operation.value
+            self._devices.update(self.created["devices"])
 
     def _read_header(self, header: Row) -> dict[str, int]:
         columns: dict[str, int] = {}
         for at, title in enumerate(header.cells):
-            if title in columns:
+            is_of_device = at in self._device_columns.columns
+            if title in columns or (is_of_device and header.cells.index(title) < at):
                 self.errors.append(
                     RowError(header.number, title, "found this column twice, expected it once")
                 )
+            elif is_of_device:
+                continue
             elif title in {DEVICE, TAG} or self._tables.is_key(title):
                 columns[title] = at
             elif title:
-                hint = did_you_mean(title, [*_FIRST_COLUMNS, *VIRTUAL_KEYS]) or "."
+                hint = did_you_mean(title, [*FIRST_COLUMNS, *VIRTUAL_KEYS]) or "."
                 self.notes.append(
                     f"The column '{clip(title)}' is ignored, because tags have no such key{hint}"
                 )
         return columns
 
     def _rows_by_device(self, rows: list[Row], device: str) -> list[tuple[str, Row]]:
-        at = self._columns.get(DEVICE)
-        named = [(device if at is None else _cell(row, at) or device, row) for row in rows]
+        at = self._header.cells.index(DEVICE) if DEVICE in self._header.cells else None
+        named = [(device if at is None else cell_at(row, at) or device, row) for row in rows]
         names = {name for name, _ in named}
         if not device or names <= {device}:
             return named
         if len(names) == 1:
-            self.notes.append(f"The tags of {clip(names.pop())} in the file are imported into {device}.")
-            if self._tables.takes_uid(device):  # a copy has its own identity
-                self._columns.pop(UID, None)
+            self._copied_from = source = names.pop()
+            self.notes.append(f"The tags of {clip(source)} in the file are imported into {device}.")
             return [(device, row) for row in rows]
         selected = [(name, row) for name, row in named if name == device]
         self.notes.append(f"Rows of other devices are ignored: {len(named) - len(selected)}.")
         return selected
 
     def _read_row(self, device: str, row: Row, header: Row) -> None:
-        name = _cell(row, self._columns[TAG])
+        name = cell_at(row, self._columns[TAG]) if TAG in self._columns else ""
         if missing := next((key for key, at in self._columns.items() if at >= len(row.cells)), ""):
             text = (
                 f"found {len(row.cells)} cells, expected {max(self._columns.values()) + 1}: "
@@ -183,29 +140,97 @@ class TagImport:
                 RowError(row.number, TAG if name == NO_RESULT else DEVICE, tag_cells.UNCALCULATED)
             )
         elif device not in self._devices:
-            if device not in self._hints:  # searching is slow, and a file may name thousands of devices
-                self._hints[device] = (
-                    did_you_mean(device, self._devices) if len(self._hints) < _HINTS_MAX else ""
-                )
-            text = f"found '{clip(device)}', expected an existing device{self._hints[device]}"
-            self.errors.append(RowError(row.number, DEVICE, text if device else "the device is missing"))
-        elif not name:
-            self.errors.append(RowError(row.number, TAG, "the name of the tag is missing"))
-        elif (first := self._rows.setdefault((device, name), row.number)) != row.number:
-            self.errors.append(RowError(row.number, TAG, f"found {clip(name)} again (first: row {first})"))
-        elif any(cell and not _cell(header, at) for at, cell in enumerate(row.cells)):
+            self._report_unknown(device, row)
+        elif any(cell and not cell_at(header, at) for at, cell in enumerate(row.cells)):
             text = "found a cell without a column title: put quotes around values that contain the separator"
             self.errors.append(RowError(row.number, "", text))
+        elif not name:
+            has_tag = any(cell_at(row, at) for key, at in self._columns.items() if key != DEVICE)
+            if has_tag or not self._device_columns.columns:
+                self.errors.append(RowError(row.number, TAG, "the name of the tag is missing"))
+        elif (first := self._rows.setdefault((device, name), row.number)) != row.number:
+            self.errors.append(RowError(row.number, TAG, f"found {clip(name)} again (first: row {first})"))
         else:
             if device not in self._tags:
                 self._tags[device] = self._tables.tags(device)
             self._compare(device, name, row)
 
+    def _report_unknown(self, device: str, row: Row) -> None:
+        if not device:
+            self.errors.append(RowError(row.number, DEVICE, "the device is missing"))
+        elif device not in self._unknown:
+            self._unknown.add(device)  # searching is slow, and a file may name thousands of devices
+            hint = did_you_mean(device, self._devices) if len(self._unknown) <= _HINTS_MAX else ""
+            expected = "an existing device, or a new one with columns such as device.link and device.unit"
+            self.errors.append(
+                RowError(row.number, DEVICE, f"found '{clip(device)}', expected {expected}{hint}")
+            )
+
+    def _defaults_of_copy(self, device: str, row: Row) -> tuple[Settings, Settings] | None:
+        """Return the defaults under which a row was written and those of its device, if it is a copy."""
+        key = (device, self._device_columns.cell(row, "defaults"), self._device_columns.cell(row, "use"))
+        if key not in self._defaults:
+            source, target = self._defaults_in_file(row, *key), self._tables.defaults(device)
+            self._defaults[key] = None
+            if source is not None and (source != target or self._copied_from):
+                self._defaults[key] = source, target
+            if source is not None and source != target:
+                keys = ", ".join(
+                    str(name) for name in source | target if source.get(name) != target.get(name)
+                )
+                self.notes.append(
+                    f"The defaults of {device} differ from those of the file in: {keys}. "
+                    "The imported tags get the file's settings as their own."
+                )
+        return self._defaults[key]
+
+    def _defaults_in_file(self, row: Row, device: str, cell: str, use: str) -> Settings | None:
+        """Return the defaults that a row's cells `device.defaults` and `device.use` state, or None."""
+        if not cell and self._copied_from in self._devices:
+            return self._tables.defaults(self._copied_from)
+        if not cell and self._copied_from:
+            self.notes.append(
+                f"The file lacks the defaults of {clip(self._copied_from)}, such as its word order: "
+                "compare the first values."
+            )
+        if not cell or device in self.created["devices"]:
+            return None
+        if "device.use" not in self._header.cells:
+            use = str(self._tables.template(device) or "")
+        try:
+            own = tag_cells.value_of_cell("", cell) or {}
+            inherited = self._tables.template_defaults(use.strip('"')) if use else {}
+        except (tag_cells.CellError, ConfigError) as error:
+            key, text = "defaults", str(error)
+        else:
+            if inherited is None:
+                key, text = "use", f"found '{clip(use)}', expected a template or map of this gateway"
+            elif not isinstance(own, dict):
+                key, text = "defaults", f"found '{clip(cell)}', expected settings such as {{scan: slow}}"
+            else:
+                return dict(merged(inherited, own))
+        self.errors.append(RowError(row.number, f"{DEVICE}.{key}", text))
+        return None
+
+    def _changes(self, device: str, row: Row, current: Settings) -> tuple[Settings, list[str]]:
+        """Like `_differences`, with regard to the identities and defaults of the device."""
+        values, emptied = self._differences(row, current)
+        if UID in {*values, *emptied} and self._tables.takes_uid(device):
+            emptied = [key for key in emptied if key != UID]
+            if self._copied_from or device in self.created["devices"]:  # a copy has its own identity
+                values.pop(UID, None)
+        if defaults := self._defaults_of_copy(device, row):
+            tag = {key: value for key, value in (current | values).items() if key not in emptied}
+            tag = with_defaults_of(*defaults, tag)
+            values = {
+                key: tag[key] for key in tag if key not in current or not is_same(tag[key], current[key])
+            }
+            emptied = [key for key in current if key not in tag]
+        return values, emptied
+
     def _compare(self, device: str, name: str, row: Row) -> None:
         current, path = self._tags[device].get(name), ("devices", device, "tags", name)
-        values, emptied = self._differences(row, current or {})
-        if UID in emptied and self._tables.takes_uid(device):
-            emptied.remove(UID)
+        values, emptied = self._changes(device, row, current or {})
         if current is None:
             self.added.append(f"{device}/{name}")
             self.operations.append(Operation("add", path, values))
@@ -231,7 +256,7 @@ class TagImport:
         """Return the keys that get another value, and those that are removed."""
         values, emptied = {}, []
         for key, at in self._columns.items():
-            cell = _cell(row, at)
+            cell = cell_at(row, at)
             if key in {DEVICE, TAG} or (key in current and tag_cells.is_unchanged(key, cell, current[key])):
                 continue
             if not cell:
@@ -259,9 +284,10 @@ class TagImport:
                         self.operations.append(Operation("remove", ("devices", device, "tags", name)))
 
 
+def _uses_commas(rows: list[tuple[str, Row]], columns: list[int]) -> bool:
+    cells = {cell_at(row, at) for _, row in rows for at in columns}
+    return any(map(tag_cells.has_decimal_comma, cells))
+
+
 def _shown(tag: dict[str, Any], key: str, if_missing: str) -> str:
     return clip(format_inline(tag[key]), _SHOWN_CHARACTERS) if key in tag else if_missing
-
-
-def _cell(row: Row, at: int) -> str:
-    return row.cells[at] if at < len(row.cells) else ""

@@ -191,7 +191,10 @@ def test_decimal_commas_and_non_utf_8_file() -> None:
 
     assert tags_of(draft) == {"t": {"at": "hr:1", "type": "int16", "scale": 0.1, "unit": "°C"}}
     assert remarks_of(draft) == [
-        "input:1:1: the file is not UTF-8 and is read as Latin-1: check the units and names"
+        (
+            "input:1:1: the file is not UTF-8 and is read as cp1252: check the units and names. "
+            "To override, use --encoding NAME"
+        )
     ]
 
 

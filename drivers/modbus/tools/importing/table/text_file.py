@@ -9,6 +9,7 @@ from __future__ import annotations
 import csv
 import io
 import re
+from itertools import chain
 from typing import Final
 
 from drivers.modbus.tools.importing.draft_builder import DraftBuilder
@@ -17,8 +18,8 @@ from drivers.modbus.tools.importing.table.numbers import DecimalMark
 from drivers.modbus.tools.importing.table.sheet import ROWS_MAX, Row, Sheet, decimal_mark
 from gateway.config.reader import FILE_BYTES_MAX
 from gateway.config.tree import FilePosition
+from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
-from gateway.pipeline.plan.tables.text import decodings
 
 _SEPARATORS: Final = (",", ";", "\t", "|")
 _FORMULA: Final = re.compile(r'="(.*)"', re.DOTALL)  # ="00005", used to preserve leading zeros
@@ -35,16 +36,14 @@ def read_text(data: bytes, file: str, builder: DraftBuilder, encoding: str | Non
     """Read a CSV file as a sheet. Raises `ConfigError` if it is not text."""
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{file}:1:1: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
-    candidates = [
-        (text, name, separator) for text, name in decodings(data, file, encoding) for separator in _SEPARATORS
-    ]
+    decoded = decode_file(data, file, encoding)
+    readings = chain([decoded], (decode_file(data, file, name) for name in decoded.others))
+    candidates = ((text, name, separator) for text, name, *_ in readings for separator in _SEPARATORS)
     text, name, separator = max(
         candidates, key=lambda candidate: _score_separator(candidate[0], candidate[2], file)
     )
     position = FilePosition(file, 1, 1)
-    if name == "latin-1":
-        builder.remark(position, "the file is not UTF-8 and is read as Latin-1: check the units and names")
-    elif name:
+    if decoded.is_guessed:
         message = f"the file is not UTF-8 and is read as {name}: check the units and names"
         builder.remark(position, f"{message}. To override, use --encoding NAME")
     return _sheet(text, separator, file)

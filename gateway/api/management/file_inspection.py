@@ -1,0 +1,70 @@
+"""Describes an uploaded file, so that the user can confirm its format and encoding. Everything blocks."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+import msgspec
+
+from gateway.config.packages import PluginError
+from gateway.core.encoding.code_pages import CODE_PAGES, sample_words
+from gateway.core.encoding.text_files import decode_file
+from gateway.core.errors import ConfigError
+from gateway.pipeline.plan.plugins import load_driver_part
+from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
+
+_log = logging.getLogger("gateway.management")
+_WORDS: Final = 12  # in the preview of an encoding
+
+
+class InspectQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """The device into which a file is to be imported, if any. The body is the file."""
+
+    device: str = ""
+
+
+class EncodingChoice(msgspec.Struct, frozen=True):
+    """An encoding, and some words of the file as they read in it."""
+
+    name: str
+    label: str
+    words: list[str]
+
+
+class FileFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """The ways in which a file can be imported."""
+
+    encodings: list[EncodingChoice]  # the most plausible first; none for Unicode and for binary files
+    is_table: bool  # it has the columns for `POST /config/tags/import`
+    formats: list[str]  # those of the device's driver, for `POST /import`
+
+
+def inspect_file(data: bytes, driver: str) -> FileFacts:
+    """Describe a file. Its errors are left for the import to report, which knows its format."""
+    try:
+        is_table = read_tag_sheet(data, "").is_native
+    except ConfigError:
+        is_table = False
+    return FileFacts(
+        encodings=_encodings(data), is_table=is_table, formats=import_formats(driver) if driver else []
+    )
+
+
+def _encodings(data: bytes) -> list[EncodingChoice]:
+    try:
+        decoded = decode_file(data, "")
+    except ConfigError:
+        return []
+    names = (decoded.encoding, *decoded.others) if decoded.is_guessed else ()
+    return [EncodingChoice(name, CODE_PAGES[name], sample_words(data.decode(name), _WORDS)) for name in names]
+
+
+def import_formats(driver: str) -> list[str]:
+    """Return the names of the file formats that a driver imports."""
+    try:
+        formats = load_driver_part(driver, lambda plugin: plugin.import_formats())
+    except PluginError as error:
+        _log.warning("import formats are not offered", extra={"driver": driver, "reason": str(error)})
+        return []
+    return [import_format.name for import_format in formats if not import_format.asks_device]

@@ -1,0 +1,132 @@
+"""The columns `device.KEY` and `link.KEY` of a table, which create the devices and links that are missing.
+
+They never change an existing one: rows are often copied from one device to another, with its address.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+from gateway.config.editing.document import Path
+from gateway.config.editing.operations import Operation
+from gateway.config.editing.short_forms import Settings, merged
+from gateway.config.model import UID
+from gateway.config.scalars import clip
+from gateway.pipeline.plan.tables import tag_cells
+from gateway.pipeline.plan.tables.site_tags import TagTables
+from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, cell_at
+from gateway.pipeline.plan.tables.workbook import Row
+
+_LINK: Final = "link"
+_NAMES: Final = frozenset({(_LINK,), ("use",)})  # always text
+
+
+class _Column(NamedTuple):
+    title: str
+    section: str
+    keys: tuple[str, ...]
+
+
+class _Entry(NamedTuple):
+    row: int  # the first that names it
+    cells: dict[_Column, tuple[str, int]]  # each text, and its first row
+
+
+class DeviceColumns:
+    """Reads the settings of devices and links. In a table without tags, the prefix `device.` is optional."""
+
+    def __init__(self, tables: TagTables, header: Row, errors: list[RowError]) -> None:
+        """Errors are appended to `errors`."""
+        self.columns: Final[dict[int, _Column]] = {}
+        self._tables: Final = tables
+        self._errors: Final = errors
+        self._new: Final[dict[tuple[str, str], _Entry]] = {}
+        self._ignored: Final[dict[str, dict[str, None]]] = {}  # the columns that differ, by existing device
+        for at, title in enumerate(header.cells):
+            owner, *keys = title.split(".")
+            if not keys or owner not in {DEVICE, _LINK}:
+                if TAG in header.cells or title in {DEVICE, ""}:
+                    continue
+                owner, keys = DEVICE, title.split(".")
+            if keys[0] in {UID, "tags"}:
+                text = f"found the key {keys[0]}, expected a setting that a new {owner} can copy"
+                errors.append(RowError(header.number, title, text))
+            self.columns[at] = _Column(title, f"{owner}s", tuple(keys))
+
+    def cell(self, row: Row, key: str) -> str:
+        """Return a row's cell for a key of its device, or an empty string."""
+        places = (at for at, column in self.columns.items() if column[1:] == ("devices", (key,)))
+        return cell_at(row, next(places, len(row.cells)))
+
+    def operations(self, rows: Iterable[tuple[str, Row]], *, uses_commas: bool) -> list[Operation]:
+        """Return the operations that add the missing devices and links of rows, each with its device."""
+        seen: set[tuple[str, ...]] = set()
+        for device, row in rows:
+            if device and (cells := (device, *(cell_at(row, at) for at in self.columns))) not in seen:
+                seen.add(cells)
+                for column, cell in zip(self.columns.values(), cells[1:], strict=True):
+                    if cell:
+                        self._read(device, row, column, cell)
+        return [
+            Operation("add", path, self._settings(entry, uses_commas=uses_commas))
+            for path, entry in self._new.items()
+        ]
+
+    def notes(self) -> list[str]:
+        """Return a note for each existing device that has other settings in the file."""
+        return [
+            f"The device {name} exists and keeps its settings. The file differs in: {', '.join(titles)}."
+            for name, titles in self._ignored.items()
+        ]
+
+    def locate(self, path: Path, text: str) -> RowError:
+        """Return an error at the cell of a field path, or without a row if the table does not set it."""
+        section, name, *keys = (*map(str, path), "", "")
+        if (entry := self._new.get((section, name))) is None:
+            return RowError(0, "", text)
+        for column, (_, row) in entry.cells.items():
+            if column.keys == tuple(keys[: len(column.keys)]):
+                return RowError(row, column.title, text)
+        return RowError(entry.row, section.removesuffix("s"), text)
+
+    def _read(self, device: str, row: Row, column: _Column, cell: str) -> None:
+        name, text = device if column.section == "devices" else self.cell(row, _LINK), ""
+        existing = self._tables.settings(column.section).get(name)
+        if device in self._tables.settings("devices"):
+            if not _has_value(existing, column.keys, cell):
+                self._ignored.setdefault(device, {})[column.title] = None
+        elif not name:
+            text = "found a setting of a link, expected its name too, in the column device.link"
+        elif existing is None:
+            entry = self._new.setdefault((column.section, name), _Entry(row.number, {}))
+            first, number = entry.cells.setdefault(column, (cell, row.number))
+            if first != cell:
+                text = f"found '{clip(cell)}' for {clip(name)}, expected '{clip(first)}' as in row {number}"
+        elif not _has_value(existing, column.keys, cell):  # the new device would read another peer
+            text = f"found '{clip(cell)}', expected the setting of the existing link {name}, or a new link"
+        if text:
+            self._errors.append(RowError(row.number, column.title, text))
+
+    def _settings(self, entry: _Entry, *, uses_commas: bool) -> Settings:
+        settings: Settings = {}
+        for column, (cell, row) in entry.cells.items():
+            is_text = column.keys in _NAMES or column.keys[:-1] == ("attributes",)
+            try:
+                value = tag_cells.value_of_cell("", cell, uses_commas=uses_commas)
+            except tag_cells.CellError as error:
+                self._errors.append(RowError(row, column.title, str(error)))
+                continue
+            if is_text and not isinstance(value, str):
+                value = cell
+            for key in reversed(column.keys):
+                value = {key: value}
+            if value != {"defaults": {}}:
+                settings = merged(settings, value)
+        return settings
+
+
+def _has_value(settings: Any, keys: tuple[str, ...], cell: str) -> bool:
+    for key in keys:
+        settings = settings.get(key, {}) if isinstance(settings, dict) else {}
+    return cell == settings or tag_cells.is_unchanged("", cell, settings)
