@@ -13,6 +13,7 @@ class Finding(NamedTuple):
 
     subjects: tuple[str, ...]  # such as "device meter" or "uplink cloud"
     text: str
+    is_early: bool = False  # the gateway is not healthy yet, but it is too early to report a problem
 
 
 def subject_of(component_id: str) -> str:

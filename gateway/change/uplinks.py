@@ -21,9 +21,11 @@ class UplinkComparison:
         self.before = before
         self._acknowledged: Final[dict[str, int]] = {}
         self._acknowledged_s: Final[dict[str, float]] = {}  # when each count last increased
+        self._first_s = math.inf  # the time of the first snapshot
 
     def observe(self, now_s: float, now: GatewaySnapshot) -> None:
         """Record a snapshot."""
+        self._first_s = min(self._first_s, now_s)
         for name, uplink in now.uplinks.items():
             if uplink.acknowledged > self._acknowledged.get(name, uplink.acknowledged):
                 self._acknowledged_s[name] = now_s
@@ -38,7 +40,9 @@ class UplinkComparison:
             if uplink.trouble:
                 yield Finding((subject,), f"{subject} is not connected: {uplink.trouble}")
             elif is_stuck or (is_new_run and not uplink.acknowledged and not now.is_standby):
-                yield Finding((subject,), f"{subject} is not delivering values")
+                is_early = now_s - self._first_s < QUIET_S_MAX
+                text = "has not delivered a value yet" if is_early else "is not delivering values"
+                yield Finding((subject,), f"{subject} {text}", is_early)
 
     def pending_checks(
         self, since_s: float, now: GatewaySnapshot, waived: Collection[str]

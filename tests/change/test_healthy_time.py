@@ -58,3 +58,18 @@ def test_probation_accumulates_healthy_time(
 ) -> None:
     second, verdict = run_probation(changes)
     assert (second, verdict.reason[: len(fault) or None]) == (end_s, fault)
+
+
+@pytest.mark.parametrize("first_delivery_s", [2, 20, 1000])
+def test_an_uplink_is_awaited_before_it_counts_as_a_problem(first_delivery_s: int) -> None:
+    trial = ChangeEvaluation(Baseline.from_snapshot(snapshot_at(0)), healthy_s=5, patience_s=90, now_s=0)
+    for second in range(1, 91):
+        is_late = second < first_delivery_s
+        uplink = UplinkSnapshot(acknowledged=1 if is_late else second)
+        verdict = trial.evaluate(second, snapshot_at(second, uplinks={"broker": uplink}))
+        assert bool(verdict.reasons) == (is_late and second > 30)
+        if is_late and second <= 30:
+            assert verdict == Verdict(
+                Outcome.WAITING, awaited=("uplink broker has not delivered a value yet",)
+            )
+    assert verdict.outcome is (Outcome.ROLL_BACK if is_late else Outcome.KEEP)
