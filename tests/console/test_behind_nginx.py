@@ -42,3 +42,25 @@ def test_nine_tabs_update_live_under_nginx_path_prefix(below: str, chromium: Any
     assert first.url.startswith(f"{below}tags/")
     context.close()
     assert elsewhere == []
+
+
+def test_a_large_backup_passes_nginx_and_its_own_errors_are_explained(below: str, chromium: Any) -> None:
+    with chromium.new_context(base_url=below) as context:
+        page = context.new_page()
+        page.goto("login")
+        page.fill("[name=name]", "anna")
+        page.fill("[name=password]", PASSWORD)
+        page.click("button.main")
+        page.wait_for_selector("#clock")
+        page.goto("system/backup")
+        page.set_input_files(
+            "[name=file]",
+            {"name": "a.backup", "mimeType": "application/octet-stream", "buffer": bytes(1_500_000)},
+        )
+        with page.expect_response("**/restore/look"):  # follows a complete upload
+            page.click("#restore button")
+        script = """async () => {
+          const { api } = await import(document.querySelector("script[src$='/console.js']").src);
+          return api("PUT", "restore/file?from=0", new Blob([new Uint8Array(1100000)])).catch(String);
+        }"""
+        assert "client_max_body_size" in page.evaluate(script)

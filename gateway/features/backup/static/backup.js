@@ -37,10 +37,7 @@ async function upload(file) {
   const progress = document.getElementById("progress");
   progress.hidden = false;
   for (let from = 0; from === 0 || from < file.size; from += CHUNK_BYTES) {
-    const response = await fetch(new URL(`api/v1/restore/file?from=${from}`, base), {
-      method: "PUT", headers: { "X-CSRF-Token": document.body.dataset.csrf }, body: file.slice(from, from + CHUNK_BYTES),
-    });
-    if (!response.ok) throw new Error((await response.json()).detail);
+    await api("PUT", `restore/file?from=${from}`, file.slice(from, from + CHUNK_BYTES));
     progress.value = Math.min(1, (from + CHUNK_BYTES) / file.size);
   }
   progress.hidden = true;
