@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 from urllib.parse import quote
 
 import pytest
@@ -27,6 +28,7 @@ EVERY_KIND = (
     SETPOINT,
     {"kind": "value", "tags": [f"oven/{ARABIC}"], "title": ODD},
     {"kind": "trend", "tags": ["oven/heat", "oven/door"]},
+    {"kind": "bars", "tags": ["oven/heat"]},
     {"kind": "alarms"},
 )
 POINTER = ".gauge .pointer[d^=M]"
@@ -46,8 +48,10 @@ def plant():
 @pytest.fixture(scope="module")
 def console(plant, tmp_path_factory):
     def change(config):
+        config["journal"] = {"history": {"match": ["*/*", "!oven/sp"]}}
         config["devices"]["oven"]["tags"] |= {
             "heat": {"at": "hr:110", "type": "float32", "unit": "°C", "alarm": {"high": 80}},
+            "rough": {"at": "hr:110", "type": "float32", "decimals": 0},
             "door": {"at": "co:5", "type": "bool"},
             ARABIC: {"at": "hr:102", "type": "uint16"},
         }
@@ -168,6 +172,96 @@ def test_widgets_are_moved_resized_and_removed(open_page, console):
     assert stored(console, path) == before
 
 
+def test_a_widget_moves_by_rows_and_is_resized_at_its_corner(open_page, console):
+    path = create(
+        console, "Rows", *[widget | {"width": 3, "height": 1} for widget in (GAUGE, STATE, SETPOINT)]
+    )
+    page = open_page("otto", path)
+    page.click("#edit-dashboard")
+    page.press("[data-kind=gauge] .handle", "ArrowDown")
+    page.wait_for_selector("#edit-status:has-text('position 3 of 3')")
+    target = page.locator("[data-kind=setpoint] .corner").bounding_box()
+    page.hover("[data-kind=state] .corner")
+    page.mouse.down()
+    page.mouse.move(target["x"], target["y"])
+    page.mouse.up()
+    page.wait_for_selector("#edit-status:has-text('Resized')")
+    assert [widget["width"] for widget in stored(console, path)] == [6, 3, 3]
+
+
+def test_any_widgets_fill_the_grid(open_page, console):
+    page, chance = open_page("vera", create(console, "Holes", GAUGE, STATE)), random.Random(1)
+    page.wait_for_selector(POINTER, state="attached")
+    grid, last = (page.locator(selector).bounding_box() for selector in ("#tiles", ".widget:last-child"))
+    assert (last["x"] + last["width"], last["height"]) == pytest.approx(
+        (grid["x"] + grid["width"], grid["height"]), abs=1
+    )
+    cases = [
+        (
+            [
+                {"width": chance.choice((1, 1, 1, 2, 3, 4, 5, 6)), "height": chance.randint(1, 4)}
+                for _ in range(1 + n % 20)
+            ],
+            chance.choice((2, 3, 6)),
+        )
+        for n in range(300)
+    ]
+    script = """async (cases) => {
+      const { src } = document.querySelector("script[src$='/dashboards.js']");
+      const { pack } = await import(new URL("dashboards-layout.js", src));
+      return JSON.stringify(JSON.parse(cases).map(([sizes, columns]) => pack(sizes, columns)));
+    }"""
+    for (sizes, columns), boxes in zip(
+        cases, json.loads(page.evaluate(script, json.dumps(cases))), strict=True
+    ):
+        cells = sorted(
+            (box["row"] + y, box["column"] + x)
+            for box in boxes
+            for y in range(box["height"])
+            for x in range(box["width"])
+        )
+        assert cells == [(y, x) for y in range(cells[-1][0] + 1) for x in range(columns)]
+        for size, box in zip(sizes, boxes, strict=True):
+            assert box["width"] >= min(size["width"], columns)
+            assert box["height"] >= size["height"]
+
+
+def test_one_click_makes_the_dashboard_of_a_device_and_a_bar_chart_is_added(open_page, console):
+    assert b'id="device-dashboard"' not in console.client("vera").page("/devices/oven").body
+    page = open_page("otto", "devices/oven")
+    page.click("#device-dashboard")
+    page.wait_for_selector(".widget [data-name='oven/heat'] .value:text-is('21.46')")
+    assert b'dashboards/oven">Dashboard' in console.client("vera").page("/devices/oven").body
+    page.click("#edit-dashboard")
+    page.click("[data-adds]")
+    page.fill("#widget-dialog [name=find]", "door")
+    page.click(".tag-results [data-name='oven/door']")
+    page.wait_for_selector("#widget-dialog [value=state]:checked")
+    page.check("#widget-dialog [value=bars]")
+    page.select_option("#widget-dialog [name=every]", "8h")
+    page.fill("#widget-dialog [name=day_start]", "06:00")
+    page.click("#widget-dialog button.main")
+    page.wait_for_selector("[data-kind=bars] .handle:focus")
+    page.wait_for_selector(".bar-chart .estimate[title*='an estimate (values for']")
+    assert page.inner_text("[data-kind=bars] small") == "oven, hours on per shift"
+    assert {text[:5] for text in page.locator(".period").all_text_contents()} == {"06:00", "14:00", "22:00"}
+    page.mouse.move(0, 0)
+    for _ in range(3):
+        page.press(".bar-chart ol", "ArrowLeft")
+    assert page.inner_text(".bar-caption").endswith(": no data")
+    page.goto(create(console, "Unrecorded", {"kind": "bars", "tags": ["oven/sp"]}))
+    page.wait_for_selector(".bar-problem:has-text('the history does not include oven/sp')")
+
+
+def test_decimals_round_pages_but_not_the_api(open_page, console):
+    page = open_page("vera", "tags/oven/rough")
+    page.wait_for_selector("#now .exact:text-is('Exact value: 21.46')")
+    assert page.inner_text("#now .value") == "21"
+    assert b'value">21<' in console.client("vera").page("/tags?find=rough").body
+    [tag] = console.client("vera")("GET", "tags?find=rough").json["tags"]
+    assert (tag["value"], tag["text"]) == (21.46, "21.46")
+
+
 def test_a_conflicting_edit_keeps_the_input_and_the_other_change(open_page, console):
     path = create(console, "Shared", GAUGE)
     page = open_page("otto", path)
@@ -226,6 +320,8 @@ def test_a_removed_tag_is_reported_even_while_a_dialog_is_open(open_page, consol
         busy.wait_for_selector("[data-kind=gauge] .bad .quality:has-text('tag not found')")
         assert busy.locator(POINTER).count() == 0
         busy.wait_for_selector("[data-kind=state] .good .value:text-is('off')")
+        busy.goto("trends?tag=oven/heat")  # the unit comes with its earlier values
+        busy.wait_for_selector("[data-past] .unit:text-is('°C')")
     finally:
         console.gateway.configure(json.loads(original))
         console.gateway.reload()
@@ -279,6 +375,7 @@ def test_dashboards_are_accessible_and_fit_the_screen(open_page, console, scheme
         "anna", path, color_scheme=scheme, bypass_csp=True, viewport={"width": width, "height": 800}
     )
     page.wait_for_selector(".widget canvas")
+    page.wait_for_selector(".bar-chart li")
     page.add_script_tag(path=SCRIPT)
     violations = page.evaluate(FIND, None)
     page.click("#edit-dashboard")

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import random
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from gateway.api.management.history import _round_for_chart
+from gateway.api.management.number_text import number_text
 from gateway.api.management.tag_image import format_value
 from gateway.api.management.wire import TagInfo
 from gateway.core.formatting import exact
@@ -36,10 +38,11 @@ def evaluate(chromium):
     ("options", "values", "texts"),
     [
         ("", "21.5, 21.25, 21.5, 22, 0", "21.5 21.25 21.50 22.00 0.00"),
-        ("", "231.32961, 230.5, 0.12345678, -4", "231.3296 230.5000 0.1235 -4.0000"),
-        ("", "1000, 0.0025, 2.5e-8, 7", "1000 0.00250 2.50e-8 7.000"),
+        ("", "231.32961, 230.5, 0.12345678, -4", "231.3 230.5 0.123 -4.0"),
+        ("", "1000, 0.0025, 2.5e-8, 7", "1000 0.00250 2.50e-8 7.0"),
         ("", "2.5e-8, 3e-8, 0", "2.5e-8 3.0e-8 0"),
-        ("", "123456789.25, 5", "123456789.25 5.00"),
+        ("", "123456789.25, 5", "123456789.3 5.0"),
+        ("", "59.12918, 4.368465", "59.13 4.37"),
         (
             "",
             "7, 65535, 9007199254740991, 18446744073709551615n",
@@ -53,6 +56,40 @@ def evaluate(chromium):
 def test_successive_values_of_a_tag(evaluate, options, values, texts):
     evaluate(f"window.format = {{ digits: new SteadyDigits(), {options} }}")
     assert evaluate(f"[{values}].map((value) => valueText(value, format))") == texts.split()
+
+
+@pytest.mark.interop
+def test_the_server_and_the_browser_round_alike(evaluate):
+    chance = random.Random(1)
+    values = [
+        0.0,
+        -0.0,
+        0.5,
+        2.5,
+        0.125,
+        9.9996,
+        99.95,
+        0.0999,
+        1e-4,
+        9.99996e-5,
+        1e15,
+        1e21,
+        5e-324,
+        1.7e308,
+    ]
+    values += [
+        float(f"{chance.uniform(-10, 10):.{chance.randrange(9)}f}e{chance.randint(-9, 16)}")
+        for _ in range(400)
+    ]
+    script = (
+        "([values, format]) => values.map((n) => valueText(n, { ...format, digits: new SteadyDigits() }))"
+    )
+    for decimals, is_exact in ((None, False), (None, True), (0, False), (2, False), (9, True)):
+        texts = [number_text(value, decimals, is_exact=is_exact) for value in values]
+        assert evaluate(script, [values, {"decimals": decimals, "isExact": is_exact}]) == texts
+        assert [float(text) == 0 for text in texts] == [value == 0 for value in values]
+        if decimals is None:
+            assert list(map(float, texts)) == pytest.approx(values, rel=0 if is_exact else 5e-4, abs=0)
 
 
 @pytest.mark.interop

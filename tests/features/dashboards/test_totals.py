@@ -42,13 +42,14 @@ class Meter(asyncio.Protocol):
 
 class Site(Machine):
     energy, power, connections = 1000, 20, 0
+    scan = "1h"
 
     async def use(self, tags=TAGS, *, name="meter", match="*/*", **devices):
         devices[name] = {"host": "127.0.0.1:5020", "unit": 1, "uid": "meter", "tags": tags}
         config = {
             "version": 1,
             "gateway": {"name": "gw", "time_zone": "Europe/Berlin"},
-            "scan": {"normal": "5s"},
+            "scan": {"normal": self.scan},
             "journal": {"history": {"keep": "30d", "match": [match], "compact": False}},
             "devices": devices,
         }
@@ -57,18 +58,22 @@ class Site(Machine):
         await asyncio.sleep(12)
 
     async def skip_to(self, time):
-        """Let time pass in one step. A stopped gateway stays stopped."""
-        seconds = datetime.fromisoformat(time).timestamp() - self.clock.wall_ns() / 1e9
-        if self.is_running:
+        await self.skip(datetime.fromisoformat(time).timestamp() - self.clock.wall_ns() / 1e9)
+
+    async def skip(self, seconds):
+        """Let time pass cheaply: the gateway runs only briefly, once in each hour."""
+        while self.is_running and seconds > 2:
+            step = min(seconds, 3600)
             self.pause()
-        await asyncio.sleep(seconds)
-        if self.is_running:
+            await asyncio.sleep(step - 2)
             self.resume()
-        await asyncio.sleep(12)
+            await asyncio.sleep(2)
+            seconds -= step
+        await asyncio.sleep(seconds)
 
     async def count(self, *readings):
         for self.energy in readings:
-            await asyncio.sleep(12)
+            await self.skip(7200)
 
     async def api(self, method, path, **query):
         caller = Caller(name="otto", role=Role.OPERATOR)
@@ -99,7 +104,7 @@ def test_resets_bad_values_and_outages_never_give_a_good_bar(tmp_path):
     async def story(site):
         days = {1: [1005], 2: [1015], 3: [1020, 3, 4], 4: [], 5: [6, 9999], 7: [30], 8: [37], 9: [38]}
         for day, readings in days.items():
-            await site.skip_to(f"2026-05-0{day}T13:00:02+02:00")
+            await site.skip_to(f"2026-05-0{day}T13:00:30+02:00")
             await site.count(*readings)
         await site.stop()
         await site.skip_to("2026-05-11T13:00+02:00")
@@ -131,7 +136,7 @@ def test_days_and_shifts_follow_daylight_saving(tmp_path, month, day, extra):
         async def hours(**query):
             return (await site.bars("meter/on", function="hours", **query))[:-1]
 
-        await site.skip_to(f"2026-{month}-{day + 1}T01:10:02+00:00")
+        await site.skip_to(f"2026-{month}-{day + 1}T01:00:30+00:00")
         assert await hours(count=3) == [(24, "good"), (24 + extra, "good")]
         shifts = await hours(every="8h", day_start="06:30", count=5)
         assert shifts == [(length, "good") for length in (8, 8 + extra, 8, 8)]
@@ -207,7 +212,7 @@ def test_changing_decimals_restarts_and_rounds_nothing(tmp_path):
                 {name: tag | keys for name, tag in TAGS.items()}, sums={"tags": {"peak": peak, "half": half}}
             )
 
-        site.power = 77
+        site.power, site.scan = 77, "5s"
         await use()
         site.power, connections = 23, site.connections
         await asyncio.sleep(12)

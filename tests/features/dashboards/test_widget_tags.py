@@ -7,8 +7,13 @@ import re
 
 import pytest
 
+from gateway.api.management.catalogue import _shown_decimals
+from gateway.config.tag import Tag
+from gateway.config.tag_spec import TagSpec
+from gateway.core.point import Point, ValueType
 from gateway.features.dashboards.tags import default_scale
 from gateway.features.demo.sample_dashboard import install_dashboard
+from gateway.pipeline.plan.presentation import _bare_tag
 from tests.features.dashboards.dashboard_rig import DashboardRig
 from tests.system.waiting import ROOT
 
@@ -74,3 +79,13 @@ def test_a_demo_dashboard_shows_only_tags_of_its_demo(tmp_path, folder, config):
 def test_the_example_of_the_manual_can_be_imported(rig):
     [text] = re.findall(r"```json\n(.*?)```", (ROOT / "docs/dashboards.md").read_text(), re.DOTALL)
     assert rig.request("POST /dashboards", json.loads(text))[0] == 201
+
+
+def test_a_plug_in_keeps_its_own_key_decimals():
+    class ScaledTag(Tag):
+        decimals: int = 0
+
+    point = Point(device="scale", tag="mass", type=ValueType.FLOAT)
+    old, new = (TagSpec(name="mass", model=ScaledTag(decimals=count), point=point) for count in (1, 12))
+    assert _bare_tag(old) != _bare_tag(new), "the driver must get the change"
+    assert _shown_decimals({"mass": new}) == {}

@@ -113,9 +113,9 @@ export async function widgetForm(widget, { searches = false, isExisting = false 
   let chosenTotal = widget.function; // undefined: follow the best function for each tag
   controls.total.addEventListener("change", () => { chosenTotal = controls.total.value; });
   const totalOf = (tag) => (tag?.totals?.length && (isSeveral() || !tag.totals.includes(chosenTotal)) ? tag.totals[0] : chosenTotal ?? "delta");
-  const periodFields = [field("One bar for each", controls.every), field("Day or first shift starts at", controls.dayStart), field("Number of bars", controls.count)];
+  const periodFields = [field("One bar for each", controls.every, "field full"), field("Day or first shift starts at", controls.dayStart), field("Number of bars", controls.count)];
   const settings = {
-    bars: [field("Total", controls.total)],
+    bars: [field("Total", controls.total, "field full")],
     gauge: [field("Scale from", low), field("Scale to", high)],
     trend: [field("Time range", controls.span, "field full")],
     alarms: [field("Device", controls.device), field("Priority", controls.priority)],
