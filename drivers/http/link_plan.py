@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, Self, cast
 
@@ -34,6 +35,8 @@ class DevicePlan(NamedTuple):
 class LinkPlan:
     """The devices and paths of one link. Creating it reads the link's secrets."""
 
+    disabled_targets: frozenset[str] = frozenset()
+
     def __init__(
         self,
         link: LinkSpec,
@@ -64,6 +67,14 @@ class LinkPlan:
         if self.model.listen is None:
             return None
         return type(self)(self.link, devices, {}, {name: self.devices[name] for name in unchanged})
+
+    def ignoring(self, devices: Sequence[DeviceSpec]) -> Self:
+        """Return a link that knows the paths of these disabled devices. Implements `IgnoringLink`."""
+        link = copy.copy(self)
+        link.disabled_targets = frozenset(
+            self.model.target_of(device.name, cast("HttpDevice", device.model)) for device in devices
+        )
+        return link
 
     def _add(self, device: DeviceSpec, known: DevicePlan | None) -> None:
         model = cast("HttpDevice", device.model)

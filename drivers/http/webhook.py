@@ -190,6 +190,8 @@ class Webhook(ReadOnlyDriver):
         if head.method not in {"POST", "PUT"}:
             return self.reject(405, f"found the method {clip(head.method)}, expected POST or PUT", peer)
         if (path := webhook_path(head.target)) not in self._paths:
+            if path in self._parts.disabled_targets:
+                return self.reject(403, f"the device at {clip(path)!r} is disabled", peer)
             return self.reject(404, f"found the path {clip(path)!r}, expected the `path` of a device", peer)
         if self._bucket.refill(self._clock.monotonic_ns()) < 1:
             expected = f"at most {self._parts.model.max_rate} per second (`max_rate`)"

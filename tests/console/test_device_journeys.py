@@ -7,14 +7,19 @@ import pytest
 from tests.console.console_process import start_site
 from tests.console.form_rig import apply_draft, drafted, save
 from tests.console.page_rig import FIND, SCRIPT
+from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
-from tests.system.waiting import until
+from tests.system.waiting import Background, until
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
 
 
 @pytest.fixture(scope="module")
-def console(plant, tmp_path_factory):
+def console(tmp_path_factory):
+    background = Background()
+    plant = Plant(background, units=30)
+    plant.start()
+
     def change(config):
         tags = {"power": {"at": "hr:1", "type": "uint16", "unit": "W"}}
         config["scan"]["normal"] = "1s"
@@ -25,6 +30,7 @@ def console(plant, tmp_path_factory):
     yield site
     site.kill()
     site.gateway.kill()
+    background.close()
     assert "Traceback" not in site.log, site.log
     no_tracebacks([site.gateway])
 
@@ -46,18 +52,19 @@ def agree(page):
     page.wait_for_selector("#question", state="detached")
 
 
-def quality(client, tag):
-    return client("GET", f"tags/{tag}").json.get("quality")
+def quality(console, tag):
+    return console.gateway.points()[tag]["quality"]
 
 
-def test_twenty_meters_from_one_in_three_screens(open_page, erik):
+def test_twenty_meters_from_one_in_three_screens(open_page, console, erik):
     page = open_page("erik", "devices/meter-01", bypass_csp=True)
     page.click("[data-action=duplicate]")
-    page.fill("#copy-count", "300")
+    page.fill("[name='device.unit']", "300")
     page.click("#copy-dialog button.main")
     failure = page.wait_for_selector("#copy-dialog .notice.bad").inner_text()
-    assert failure.startswith("meter-")
+    assert failure.startswith("In meter-02: found")
     assert ".yaml" not in failure
+    page.fill("[name='device.unit']", "12")
     page.fill("#copy-count", "19")
     page.wait_for_selector("#copy-preview tr:has(td:text-is('meter-20')):has(td:text-is('30'))")
     check_accessibility(page)
@@ -66,10 +73,10 @@ def test_twenty_meters_from_one_in_three_screens(open_page, erik):
     apply_draft(page)
     assert drafted(erik, "devices", "meter-20", "unit") == 30
     for number in range(1, 21):
-        until(lambda number=number: quality(erik, f"meter-{number:02}/power") == "good", "a value")
+        until(lambda number=number: quality(console, f"meter-{number:02}/power") == "good", "a value")
 
 
-def test_disable_and_enable(open_page, erik):
+def test_disable_and_enable(open_page, console, erik):
     page = open_page("erik", "devices/oven", bypass_csp=True)
     for action, state, expected in (
         ("disable", "disabled", "bad/comm-lost+blocked"),
@@ -81,7 +88,7 @@ def test_disable_and_enable(open_page, erik):
         page.wait_for_selector("#review-dialog :text('heartbeat to oven at hr:101')", state="attached")
         page.click("#review-dialog button.main:enabled")
         page.wait_for_selector("#draft-bar[data-state=applied]")
-        until(lambda expected=expected: quality(erik, "oven/sp") == expected, expected)
+        until(lambda expected=expected: quality(console, "oven/sp") == expected, expected)
         page.reload()
         page.wait_for_selector(f"#device-state dd.{state}")
         if action == "disable":

@@ -13,7 +13,7 @@ const INDIVIDUAL_KEYS = ["use", "uid", "link", "host", "enabled"];
 /** Returns the text of a rejected edit, without file names and lines. */
 export function failureText({ faults, problem, message }) {
   const [fault] = faults ?? problem?.faults ?? [];
-  if (fault?.found) return `${fault.path?.[1] ?? "The draft"}: found ${fault.found}, expected ${fault.expected}.`;
+  if (fault?.found) return `In ${fault.path?.[1] ?? "the draft"}: found ${fault.found}, expected ${fault.expected}.`;
   const text = fault ? fault.text.replace(`${fault.file}:${fault.line}: `, "") : message;
   return `${text[0].toUpperCase()}${text.slice(1)}.`;
 }

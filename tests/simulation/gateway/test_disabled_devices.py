@@ -118,6 +118,17 @@ def test_a_pattern_does_not_discover_a_disabled_device(simulate):
         assert await editor.points("tool/serial") == {(1, "good")}
 
 
+def test_a_webhook_rejects_a_disabled_sender_and_stays_healthy(simulate):
+    @simulate("plc", "cloud", "gauge")
+    async def _(editor, world):
+        await editor.set("other", link="gauge", tags={"force": {"at": "force"}})
+        await editor.set("gauge", enabled=False)
+        await editor.steps("gauge make 1", "wait 3")
+        state, reason = world.trace.samples[-1].components["link/gauge"]
+        assert (state, "is disabled" in reason) == ("ok", True)
+        assert await editor.points("gauge/force") == {(None, DISABLED)}
+
+
 def test_the_plan_lists_the_writes_that_start_and_stop(simulate):
     @simulate("plc", "bank")
     async def _(editor, _world):
