@@ -34,8 +34,9 @@ def audit(page):
 
 def test_an_inverter_from_its_address_to_a_dashboard_in_four_screens(open_page, console, host):
     page, screens = open_page("erik", "devices"), []
-    page.expose_function("countScreen", lambda title: screens.append(title))  # noqa: PLW0108 - not a builtin
-    page.add_init_script(COUNT_SCREENS)
+    context = page.context
+    context.expose_function("countScreen", lambda title: screens.append(title))  # noqa: PLW0108 - not a builtin
+    context.add_init_script(COUNT_SCREENS)
     page.goto("devices?add=device")
     page.wait_for_selector(SEARCH)
     audit(page)
@@ -58,6 +59,10 @@ def test_an_inverter_from_its_address_to_a_dashboard_in_four_screens(open_page, 
 
     page.wait_for_url("**/devices/roof")
     apply_draft(page)
+    page.wait_for_selector("tr.good[data-name='roof/power']")
+    page.close()  # it refreshes itself after the change, which could swallow a click
+    page = context.new_page()
+    page.goto("devices/roof")
     page.click("#device-dashboard")
     page.wait_for_selector("#tiles [data-reading].good .value:text-matches('^3,?680')")
     assert screens == ["Add device", "Add SunSpec device", "Review changes", "roof"]
@@ -76,6 +81,9 @@ def test_an_inverter_from_its_address_to_a_dashboard_in_four_screens(open_page, 
 
 def test_a_known_device_fills_in_the_form_and_the_test_checks_its_map(open_page, host):
     page = open_page("erik", "devices?add=device")
+    page.fill(SEARCH, "meter")
+    page.wait_for_selector("[data-choice='use:eastron-sdm630']")
+    page.fill(SEARCH, "UPS")
     choose_device(page, "use:ups-mib")
     assert control(page, "driver").input_value() == "snmp"
     page.goto("devices?add=device")

@@ -115,7 +115,7 @@ class _MapBuilder:
             tag.keys["range"] = [-1, 1]  # a wrong guess makes the value uncertain
             tag.guessed = ("unit",)
             self.remark(
-                f"'{tag.name}' appears to be a ratio from -1 to 1, although SunSpec specifies per cent"
+                f"the tag {tag.name} appears to be a ratio from -1 to 1, although SunSpec specifies per cent"
             )
 
     def finish(self, size_max: int) -> Draft:

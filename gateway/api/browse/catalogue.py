@@ -84,9 +84,17 @@ def device_catalogue(main_file: Path) -> DeviceCatalogue:
         except ConfigError as error:
             catalogue.errors.append(f"the map {name} is invalid: {str(error).replace(str(path), path.name)}")
             continue
-        title = about.model if about.maker == "unknown" else f"{about.maker} {about.model}"
-        catalogue.maps.append(DeviceType(name=name, driver=about.driver, title=title))
+        title = about.model if about.maker in {"any", "unknown"} else f"{about.maker} {about.model}"
+        title = title[:1].upper() + title[1:]
+        catalogue.maps.append(DeviceType(name=name, driver=about.driver, title=title, about=_summary(path)))
     return catalogue
+
+
+def _summary(path: Path) -> str:
+    """Return the first sentence of a shipped map's opening comment, which says what kind of device it is."""
+    if not any(map(path.is_relative_to, installed_maps())):
+        return ""
+    return path.read_text(encoding="utf-8").partition("\n")[0].removeprefix("# ").partition(". ")[0]
 
 
 def discovered_map(draft: Draft) -> DiscoveredMap:

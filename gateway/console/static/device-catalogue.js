@@ -9,7 +9,7 @@ import { loadForms, readChildren } from "./entry-schema.js";
 const ID = "device-catalogue";
 const simplify = (text) => text.toLowerCase().replace(/[^\p{L}\p{N}]/gu, ""); // "sdm 630" finds "SDM-630"
 
-/** Returns { sections, errors }. A section is [heading, items], and an item is { id, title, about, preset, plan }. */
+/** Returns { sections, errors }. A section is [heading, items], and an item is { id, title, about, keywords, preset, plan }. */
 async function loadCatalogue() {
   const [forms, { discoveries, maps, errors }, templates, links] = await Promise.all([
     loadForms(), api("GET", "device-types"), readChildren(["templates"]), readChildren(["links"])]);
@@ -26,8 +26,8 @@ async function loadCatalogue() {
     ["Your templates", templates.map(templateItem)],
     ["Devices that describe themselves", discoveries.map((entry) => (
       { ...entry, id: `discover:${entry.name}`, preset: { driver: entry.driver }, plan: discoveryPlan(entry, takenNames) }))],
-    ["Known devices", maps.filter(({ name, driver }) => protocols.has(driver) && !templateNames.includes(name)).map(({ name, driver, title }) => (
-      { id: `use:${name}`, title, about: `${protocols.get(driver)} · ${name}`, preset: { driver, use: name } })).sort((a, b) => a.title.localeCompare(b.title))],
+    ["Known devices", maps.filter(({ name, driver }) => protocols.has(driver) && !templateNames.includes(name)).map(({ name, driver, title, about: keywords }) => (
+      { id: `use:${name}`, title, keywords, about: `${protocols.get(driver)} · ${name}`, preset: { driver, use: name } })).sort((a, b) => a.title.localeCompare(b.title))],
     ["Any other device, by protocol", [...protocols, ["calculated", "Calculated tags"]].map(([driver, title]) => ({ id: driver, title, preset: { driver } }))],
   ];
   return { sections, errors };
@@ -43,7 +43,7 @@ function catalogueNodes({ sections, errors }, choose) {
   let matches = [];
   function show() {
     const words = search.value.split(/\s+/).map(simplify);
-    const isMatch = ({ title, about = "" }) => words.every((word) => simplify(title + about).includes(word));
+    const isMatch = ({ title, about = "", keywords = "" }) => words.every((word) => simplify(title + about + keywords).includes(word));
     const filtered = sections.map(([heading, items]) => [heading, items.filter(isMatch)]);
     matches = filtered.flatMap(([, items]) => items);
     types.replaceChildren(...filtered.slice(0, -1).flatMap(sectionNodes));
