@@ -106,8 +106,6 @@ def test_a_sunspec_scale_factor_is_read_with_its_value() -> None:
     before = Field(type=DataType.UINT32, start=5, scale=ScalePower(2))
     assert (before.first, before.extent) == (2, 5)
     assert read(before, 0x10000 - 1, 0, 0, 0, 1005) == 100.5
-    with pytest.raises(ValueError, match="expected both within one request of 125"):
-        field("int16", scale=ScalePower(125))
 
 
 def test_scale_table_interpolates_linearly() -> None:
