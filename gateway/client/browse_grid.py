@@ -19,6 +19,7 @@ class Evidence(NamedTuple):
     rows: int
     weight: float
     is_integer: bool = False
+    is_rare: bool = False  # few devices use this coding, so it does not rule out integers
 
 
 def without_overlaps(
@@ -39,7 +40,8 @@ def without_overlaps(
         for row, node in enumerate(nodes)
     ]
     chosen = {(row, column) for row, column in _heaviest(readings) if not readings[row][column].is_integer}
-    taken = {at for row, column in chosen for at in range(row, row + readings[row][column].rows)}
+    usual = [(row, column) for row, column in chosen if not readings[row][column].is_rare]
+    taken = {at for row, column in usual for at in range(row, row + readings[row][column].rows)}
     chosen.update(
         (row, column)
         for row, columns in enumerate(readings)

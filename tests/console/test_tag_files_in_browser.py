@@ -7,7 +7,7 @@ import pytest
 from tests.console.page_rig import FIND, SCRIPT
 from tests.peers import require
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.interop
 
 
 def test_export_edit_and_import(open_page, tmp_path):

@@ -136,9 +136,14 @@ def evidence(interpretation: Interpretation, candidate: Candidate, address: int,
         weight = explained + 0.5 * is_round + 0.004 * (address % 2 == 0)  # an even address decides a tie
     else:  # small integers are often plausible by chance
         weight = 0.45 * explained
-    if interpretation.order in {"BADC", "DCBA"}:
+    if is_rare := interpretation.order in {"BADC", "DCBA"}:
         weight *= 0.7
-    return Evidence(count, weight + count * bool(candidate.configured), isinstance(candidate.value, int))
+    return Evidence(
+        count,
+        weight + count * bool(candidate.configured),
+        is_integer=isinstance(candidate.value, int),
+        is_rare=is_rare,
+    )
 
 
 def interpretation_of(tag: ModbusTag) -> Interpretation:
