@@ -53,8 +53,13 @@ in the gateway:
   a pair warns of each bridged pulse that it misses: {status: todo, why: "an edge is not seen if the source was not read at the time, as on an exclusive link during a failover"}
   command ids survive a forced period and restarts around it: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py]}
   a forced gateway and its partner share ids without any contact: {status: exempt, why: "no message can carry them; the warning of `force` says so"}
-  the role of a pair stays if both gateways have the same fault: {status: todo, why: "the standby cannot test an exclusive link, so the role moves once as a trial"}
-  the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, why: "renewals, marks and heartbeats have a fixed cost; see `script/bench --only 'pair cpu'`"}
+  the role of a pair stays if both gateways have the same fault: {status: todo, why: "the standby can test only a TCP connection; for a serial line, or a peer that accepts but does not work, the role moves once as a trial"}
+  the gateways of a pair never use the same client id: {status: todo, why: "a cloud identity and the session of an exclusive MQTT link move with the role; another id would be rejected, or lose the queued messages"}
+  a standby delivers its backlog to Sparkplug and cloud receivers without a switch: {status: todo, why: "only the active gateway has the session, and records do not pass between the two"}
+  a pair merges simultaneous edits of one dashboard or user: {status: todo, why: "within 2 s, both gateways accept an edit, and one replaces the other without a warning"}
+  a pair rolls an unconfirmed change back if its gateway dies: {status: todo, why: "the standby has committed it after its own health check, and keeps it until the partner returns"}
+  a failover soon after a return repeats no notification: {status: todo, why: "an alarm that became active again while the gateway was down can cause one reminder"}
+  the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, why: "renewals, marks and heartbeats cost about 1.3 % of a core, which makes it 1.5 times; see `script/bench --only 'pair cpu'`"}
   shared inhibits during a rolling update: {status: todo, why: "a member with an older release ignores a confirmed inhibit if it becomes the leader"}
   no client can revoke the lease of a pair: {status: todo, why: "a revocation that is submitted between the grant and the claim, or through a member with an older release, is not checked"}
   other parts of the gateway are notified of the leader and of decisions: {status: done, proof: [tests/cluster/test_channels.py]}

@@ -107,8 +107,7 @@ class NamespaceSite:
     def start(self, *members):
         for member in members:
             self.members[member].launch(*self.network.command_prefix(member))
-        for member in members:
-            self.members[member].await_log("gateway runs", within_s=WITHIN_S)
+        self.until(lambda: all("gateway runs" in self.members[member].log for member in members), "the start")
 
     def request(self, member, method, path, **query):
         return json.loads(call(method, path, self.members[member].state, query, timeout_s=WITHIN_S))

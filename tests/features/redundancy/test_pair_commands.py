@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from gateway.cluster.commanding import ids
+from gateway.cluster.embedded.shared_store import SharedStore, StoreUnavailableError
 from gateway.core.command import Outcome, RefusalCause
 from gateway.features.redundancy.commands import messages, receipts
 from gateway.features.redundancy.commands.receipts import RECEIPTS
@@ -83,6 +84,31 @@ def test_losing_the_lease_cancels_queued_commands_and_selections(tmp_path):
             await rig.force(1)
             assert (await rig.write(1, 1, "valve", selection=selection.id)).cause is RefusalCause.NOT_SELECTED
             assert len(rig.writes) == 1
+
+    run(main())
+
+
+def test_the_ids_of_a_forced_period_reach_the_partner_without_the_store(tmp_path, monkeypatch):
+    async def without_majority(*_arguments):  # as for two members of five
+        raise StoreUnavailableError("no leader")
+
+    async def main():
+        async with CommandRig(tmp_path) as rig:
+            await rig[1].kill()
+            await rig[3].kill()
+            await rig.force(2)
+            assert await rig.outcome(1, "forced") == "sent"
+            monkeypatch.setattr(SharedStore, "_request", without_majority)
+            await rig[1].start()
+            await asyncio.sleep(5)
+            await rig[2].kill()
+            await rig[1].kill()
+            await rig[1].start()
+            await rig.force(1)
+            assert await rig.outcome(1, "forced") == "unknown"
+            rig[1].disk.fill()
+            assert "its id cannot be saved" in (await rig.write(1, 2)).reason
+            assert rig.written() == [(2, 1)]
 
     run(main())
 
