@@ -80,7 +80,7 @@ FORMATS: Final[Mapping[str, Versions]] = MappingProxyType(
         "members": Versions(1, 1),
         # The tables and views that an uplink creates in a database.
         "database": Versions(1, 1),
-        # The files of dashboards. 1 had no bar charts; its reader reports such a file and leaves it unchanged.
+        # Dashboard files. 1 had no bar charts; its reader reports such a file and leaves it unchanged.
         "dashboards": Versions(1, 2),
         **{name: item.versions for name, item in STATE_FORMATS.items()},
     }
