@@ -181,11 +181,13 @@ class SharedStore:
         else:
             member.submit(operation, on_result, now_ns, until_ns=until_ns, may_change_reserved=True)
         service.wake()
+        # A member that fails completes no request. `asyncio.timeout` would cancel the wrong task, because
+        # a command runs up to its first wait in the task that has received it.
+        timer = future.get_loop().call_later(timeout_s, on_result, UnknownOutcome("request timed out"))
         try:
-            async with asyncio.timeout(timeout_s):  # a member that fails completes no request
-                result = await future
-        except TimeoutError:
-            result = UnknownOutcome("request timed out")
+            result = await future
+        finally:
+            timer.cancel()
         if isinstance(result, Rejection | UnknownOutcome):
             is_unknown = operation is not None and isinstance(result, UnknownOutcome)
             raise StoreUnavailableError(result.reason, is_unknown=is_unknown)

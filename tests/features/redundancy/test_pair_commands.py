@@ -88,6 +88,32 @@ def test_losing_the_lease_cancels_queued_commands_and_selections(tmp_path):
     run(main())
 
 
+def test_messages_are_still_handled_after_the_claim_of_an_id_has_timed_out(tmp_path, monkeypatch):
+    async def main():
+        async with CommandRig(tmp_path) as rig:
+            await rig.lead(3)
+            handle = rig.commands(1).handle_message
+
+            def handle_without_majority(message):
+                monkeypatch.undo()
+                rig.isolate(1)
+                handle(message)
+                rig.network.loop.call_later(0.1, rig[1].pause)
+
+            monkeypatch.setattr(rig.commands(1), "handle_message", handle_without_majority)
+            rig.send(1, "first")
+            await rig.until_active(2)
+            rig[1].resume()
+            await asyncio.sleep(1)
+            rig.heal()
+            await asyncio.sleep(5)
+            await rig.switch()
+            assert await rig.outcome(2, "second") == "sent"
+            assert rig.written() == [(1, 2)]
+
+    run(main())
+
+
 def test_the_ids_of_a_forced_period_reach_the_partner_without_the_store(tmp_path, monkeypatch):
     async def without_majority(*_arguments):  # as for two members of five
         raise StoreUnavailableError("no leader")

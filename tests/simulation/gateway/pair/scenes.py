@@ -63,6 +63,8 @@ def _forced_period(dice: Random) -> list[str]:
     forced, partner = dice.sample([1, 2], 2)
     restart = f"pair {dice.choice(['kill', 'power_cut'])} {forced} 0.5"
     return [
+        "operator send broker 2 0.1",
+        "wait 0.5",
         f"pair kill 3 {dice.choice([13, 16])}",
         f"pair kill {partner} 13",
         *dice.choice([[], [restart]]),
