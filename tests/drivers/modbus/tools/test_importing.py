@@ -34,7 +34,7 @@ from gateway.pipeline.plan.kinds import kinds
 CASES: Final = Path(__file__).parents[3] / "cases" / "import"
 NAMES: Final = sorted(path.name for path in CASES.iterdir())
 KINDS: Final = {"wb": "wb-mqtt-serial"}
-FORMATS: Final = {file_format.name: file_format for file_format in KNOWN}
+FORMATS: Final = {file_format.name: file_format for file_format in KNOWN if not file_format.asks_device}
 
 
 def draft_of(kind: str, text: str | bytes) -> Draft:
