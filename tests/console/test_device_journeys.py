@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.console.console_process import start_site
-from tests.console.form_rig import apply_draft, drafted, save
+from tests.console.form_rig import COUNT_SCREENS, apply_draft, drafted, save
 from tests.console.page_rig import FIND, SCRIPT
 from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
@@ -58,6 +58,10 @@ def quality(console, tag):
 
 def test_twenty_meters_from_one_in_three_screens(open_page, console, erik):
     page = open_page("erik", "devices/meter-01", bypass_csp=True)
+    screens = []
+    page.expose_function("countScreen", lambda title: screens.append(title))  # noqa: PLW0108 - not a builtin
+    page.add_init_script(COUNT_SCREENS)
+    page.reload()
     page.click("[data-action=duplicate]")
     page.fill("[name='device.unit']", "300")
     page.click("#copy-dialog button.main")
@@ -71,6 +75,7 @@ def test_twenty_meters_from_one_in_three_screens(open_page, console, erik):
     page.click("#copy-dialog button.main")
     page.wait_for_url("**/devices")
     apply_draft(page)
+    assert screens == ["meter-01", "Duplicate meter-01", "Review changes"]
     assert drafted(erik, "devices", "meter-20", "unit") == 30
     for number in range(1, 21):
         until(lambda number=number: quality(console, f"meter-{number:02}/power") == "good", "a value")

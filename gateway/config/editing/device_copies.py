@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Annotated, Any, ClassVar, Final
 
 import msgspec
@@ -101,7 +101,7 @@ class Original:
                         key=key,
                         label=hints_of(model).labels.get(key, key.replace("_", " ").capitalize()),
                         current=str(value),
-                        suggested=_successor(value, is_peer=key in _PEER_KEYS),
+                        suggested=self._free_address(part, key, value),
                     )
 
     def expand(self, series: Series) -> list[Series]:
@@ -121,6 +121,10 @@ class Original:
             raise EditError(str(error)) from None
         for section in ("devices", "links") if series.link else ("devices",):
             _check_names(self._workspace, section, [copy.name for copy in copies])
+        owners = self._neighbours(series.device) if series.device and not series.link else {}
+        for copy in copies:
+            if owner := owners.get(tuple(map(str, copy.device.values()))):
+                raise EditError(f"the copy {copy.name} would have the address of {owner}: start at another")
         return copies
 
     def copies(self, series: Series) -> Iterator[tuple[Path, str, Settings]]:
@@ -154,6 +158,23 @@ class Original:
         shared = {key: value for key, value in self._written.items() if key not in own}
         self._refuse_secret(self._path, shared)
         return with_own_references(shared, self._name, None)
+
+    def _neighbours(self, keys: Collection[str]) -> dict[tuple[str, ...], str]:
+        """Return the devices whose address differs from this one's only in `keys`, by the values of those."""
+        fixed = {"link", "host", *(self._models.device.address_keys if self._models else ())}.difference(keys)
+        value_at = self._workspace.value_at
+        return {
+            tuple(str(value_at(("devices", name, key))) for key in keys): str(name)
+            for name in self._workspace.names("devices")
+            if all(value_at(("devices", name, key)) == self._written.get(key) for key in fixed)
+        }
+
+    def _free_address(self, part: str, key: str, value: str | int) -> str:
+        taken = self._neighbours([key]) if part == "device" else {}
+        address = _successor(value, is_peer=key in _PEER_KEYS)
+        while address and (address,) in taken:
+            address = _successor(address, is_peer=key in _PEER_KEYS)
+        return address
 
     def _setting(self, part: str, key: str) -> Any:
         if part == "link":

@@ -103,6 +103,7 @@ def test_a_copy_stays_in_the_directory_of_its_original(tmp_path):
         (copy(count="many"), "expected a mapping"),
         (copy(name="m0", count=2), "device m1 already exists"),
         (copy(name="bus", link={"host": "localhost"}), "link bus already exists"),
+        (copy(count=2, device={"unit": "98"}), "m3 would have the address of z"),
         (copy(name="<b>1"), "expected a name"),
         (copy(name="meter", count=2), "braces"),
         (copy(count=2, link={"host": "[::1]:502"}), "braces"),
