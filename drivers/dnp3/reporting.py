@@ -133,8 +133,9 @@ class Reporter:
 
     def load(self) -> None:
         """Preload the buffer while the master is offline, and leave the remaining events on disk."""
-        self.fill()
-        if self._pending or self._buffer.capacity(self._class) <= 0:
+        if may_preload := all(outbox.may_preload for outbox in self.feed.outboxes()):
+            self.fill()
+        if not may_preload or self._pending or self._buffer.capacity(self._class) <= 0:
             self.feed.offline()
 
     def fill(self) -> None:

@@ -205,8 +205,11 @@ class Iec104Link(ProtocolParameters, Link):
     def wire(self) -> str | None:
         return f"tcp {self.host}"
 
+    def tcp_peers(self) -> tuple[HostPort, ...]:
+        return (self.host, *self.standby)
+
     def peer(self) -> str:
-        return ", ".join(map(str, (self.host, *self.standby)))
+        return ", ".join(map(str, self.tcp_peers()))
 
     def files(self) -> tuple[str, ...]:
         return certificate_files(self)

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.core.batch import Batch, Cause, Kind
-from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.clock import Clock
 from gateway.core.driver import LinkDriver
-from gateway.core.duty import Duty, Output, OutputGate
+from gateway.core.duty import Output, OutputGate
 from gateway.core.gated_driver import OWNS_BUS, TakingOverDriver
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
@@ -18,11 +18,11 @@ from gateway.core.quality import BAD, COMM_LOST, NOT_YET_READ
 from gateway.pipeline.flow.batch_rows import item_at
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import Link
+from gateway.runtime.displacement import Displacement
 from gateway.runtime.failed_driver import ClosedDriver
 
 _log = logging.getLogger("gateway.links")
 
-DISPLACED_WITHIN_NS: Final = 120 * NS_PER_S  # two reconnects in this time suggest a competing client
 _STORAGE_POLL_S: Final = 0.2
 
 
@@ -54,9 +54,8 @@ class ExclusiveLink:
         self._scope: asyncio.Timeout | None = None  # ends the running driver
         self._must_close = False
         self._term = gate.term  # in which the link was opened
-        self._displaced_term: int | None = None
-        self._connects = 0
-        self._reconnected_ns: int | None = None
+        self._can_be_displaced: Final = link.spec.model.can_be_displaced()
+        self._displacement: Final = Displacement(gate)
         if self._is_allowed():  # at a reload, the driver must inherit from its predecessor now
             self._open()
 
@@ -90,26 +89,19 @@ class ExclusiveLink:
 
         `connects` is the driver's count of connections.
         """
-        added, self._connects = connects - max(1, self._connects), connects
-        if self._gate.duty is not Duty.ISOLATED_LAST_ACTIVE:
-            self._reconnected_ns = None
-        elif added > 0 and self._link.spec.model.can_be_displaced():
-            now_ns, previous_ns = self._clock.monotonic_ns(), self._reconnected_ns
-            self._reconnected_ns = now_ns
-            if added > 1 or (previous_ns is not None and now_ns - previous_ns < DISPLACED_WITHIN_NS):
-                _log.warning(
-                    "device keeps ending the connection; leaving it to the partner",
-                    extra={"link": self._link.spec.name},
-                )
-                self._displaced_term = self._gate.term
-                self.follow_gate()
+        spec = self._link.spec
+        if self._can_be_displaced and self._displacement.observe(connects, self._clock.monotonic_ns()):
+            _log.warning(
+                "device keeps ending the connection; leaving it to the partner", extra={"link": spec.name}
+            )
+            self.follow_gate()
 
     def _is_allowed(self) -> bool:
-        return self._gate.allows(self.output) and self._displaced_term != self._gate.term
+        return self._gate.allows(self.output) and not self._displacement.is_displaced
 
     def _open(self) -> None:
         term = self._term = self._gate.term
-        self._must_close, self._connects = False, 0
+        self._must_close = False
 
         def owns_bus() -> bool:
             return self._gate.term == term and self._gate.allows(Output.BUS)

@@ -16,6 +16,7 @@ from gateway.core.duty import Duty, Output, OutputGate
 from gateway.core.errors import LinkError
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import TakesDocuments, Uplink, UplinkFeed, UplinkReport
+from gateway.runtime.displacement import Displacement
 
 CONFIRM_S: Final = 1.0  # the time that a new standby waits for the confirmation of its last live records
 _ISOLATED: Final = (Duty.ISOLATED, Duty.ISOLATED_LAST_ACTIVE)
@@ -41,6 +42,7 @@ class PairedUplink:
         self._gate: Final = gate
         self._needs: Final = needs
         self._reset: Final = reset
+        self._displacement: Final = Displacement(gate)
         self._uplink = create()
         self._feed: UplinkFeed
         self._changed: Final = asyncio.Event()
@@ -52,7 +54,15 @@ class PairedUplink:
     @property
     def is_closed(self) -> bool:
         """Whether the duty keeps the uplink closed."""
-        return self._needs is not None and not self._gate.allows(self._needs)
+        if self._needs is None:
+            return False
+        return not self._gate.allows(self._needs) or self._displacement.is_displaced
+
+    def observe_connects(self, connects: int, now_ns: int) -> bool:
+        """Close the uplink and return True if the partner seems to connect with the same identity."""
+        if is_displaced := self._displacement.observe(connects, now_ns):
+            self._changed.set()
+        return is_displaced
 
     async def run(self) -> None:
         """As `Uplink.run`."""
@@ -83,7 +93,8 @@ class PairedUplink:
                 await asyncio.sleep(CONFIRM_S)
             if any(entry.counts is not None for entry in entries):
                 return
-        await until(gate, lambda: self.is_closed)
+        while not self.is_closed:
+            await self._until_change()
 
     async def _until_change(self) -> None:
         self._changed.clear()

@@ -9,31 +9,25 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
-
 from gateway.api.ports import Ports
 from gateway.api.topics import FeatureTopics, UplinkTopics
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.abilities import implements
-from gateway.core.accounting import DropReason
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
-from gateway.core.components import JOURNAL_NAME, Component, ComponentKind, ComponentState, component_id
+from gateway.core.components import Component
 from gateway.core.document_transport import UplinkIntakes
 from gateway.core.duty import Output, OutputGate
 from gateway.core.errors import LinkError, StorageError
-from gateway.core.formatting import rfc3339
-from gateway.core.metrics import Family, Sample
+from gateway.core.metrics import Family
 from gateway.core.pair_identity import TakeoverSigns
 from gateway.core.point import Layout
 from gateway.core.probation import Probation
-from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import ServiceHealth
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.topic_diverter import TopicDiverter
 from gateway.pipeline.delivery.budgets import Budgets
 from gateway.pipeline.delivery.deliveries import Deliveries
-from gateway.pipeline.delivery.network_link_monitor import line_view
 from gateway.pipeline.delivery.rejected_stores import RejectedStores
 from gateway.pipeline.delivery.sending_policy import SendingPolicy
 from gateway.pipeline.flow.hub import Hub
@@ -47,14 +41,14 @@ from gateway.pipeline.flow.uplink import (
     UplinkCommands,
     UplinkFeed,
     UplinkPorts,
-    UplinkReport,
 )
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.uplink_plugins import is_shipped
 from gateway.pipeline.views.network_links import LineList
 from gateway.pipeline.views.source import UplinkStatus
+from gateway.runtime.running_uplink import RunningUplink
 from gateway.runtime.third_party_uplinks import FailedUplink, GuardedUplink
-from gateway.runtime.uplink_health import assess, orphaned_components, pending_work, stall_reason_of
+from gateway.runtime.uplink_reports import UplinkReports
 
 if TYPE_CHECKING:  # imported lazily, because it is rarely needed
     from gateway.pipeline.delivery.rejected_requests import RejectedRequestHandler
@@ -65,36 +59,6 @@ _log = logging.getLogger("gateway.uplink")
 DRAIN_S: Final = 1.8  # time allowed at shutdown for peers to acknowledge messages in flight
 STOP_S: Final = 1.2  # stop timeout of each uplink, after draining
 POLL_INTERVAL_S: Final = 0.01  # polling interval while draining
-
-
-class RunningUplink(msgspec.Struct):
-    """A running uplink and its delivery progress."""
-
-    spec: UplinkSpec
-    parts: CompiledUplink
-    uplink: Uplink
-    number: int = 0  # sequence number among all uplinks created in this run
-    delivered: int = 0  # number of acknowledged messages at the last check
-    delivered_ns: int = 0  # monotonic time at which the uplink last made progress or was idle
-    paired: PairedUplink | None = None  # `uplink`, on a gateway of a pair
-
-    @property
-    def is_closed(self) -> bool:
-        """Whether the uplink is left to the other gateway of the pair."""
-        return self.paired is not None and self.paired.is_closed
-
-    @property
-    def task(self) -> str:
-        """The name of the uplink's supervisor task."""
-        return f"uplink {self.spec.name}"
-
-    def stalled_ns(self, report: UplinkReport, now_ns: int) -> int:
-        """Record the progress in `report`, and return how long the uplink has had pending work without
-        delivering anything.
-        """
-        if self.delivered != report.acknowledged or (report.is_up and self.uplink.is_idle) or self.is_closed:
-            self.delivered, self.delivered_ns = report.acknowledged, now_ns
-        return now_ns - self.delivered_ns
 
 
 class Uplinks(FlowService[Compiled]):
@@ -120,10 +84,8 @@ class Uplinks(FlowService[Compiled]):
         self._is_stopping = False
         self._topic_errors: Sequence[str] = ()
         self._site: Site
-        self._running: dict[str, RunningUplink] = {}
+        self._running: Final[dict[str, RunningUplink]] = {}
         self._count = 0
-        self._rates: Final = Rates()
-        self._times: Final = StateTimes()
         self._refused: Final = RejectedStores(
             clock=clock,
             hub=hub,
@@ -146,6 +108,14 @@ class Uplinks(FlowService[Compiled]):
                 launch=supervisor.launch,
                 alarms=partial(ports.service, ReportedAlarms, running_only=False),
             ),
+        )
+        self._reports: Final = UplinkReports(
+            self._running,
+            clock=clock,
+            deliveries=deliveries,
+            refused=self._refused,
+            policy=self._policy,
+            is_standby=lambda: self._is_standby,
         )
         self._probation: Final = ports.host(Probation)
         self._probation.on_end(self._on_confirmed)
@@ -393,8 +363,9 @@ class Uplinks(FlowService[Compiled]):
             report = running.uplink.report()
             self._policy.update(name, report)
             counts[name] = report.acknowledged
+            running.observe_connects(report, now_ns)
             running.stalled_ns(report, now_ns)
-        self._rates.sample(now_ns, counts)
+        self._reports.rates.sample(now_ns, counts)
         self._policy.budgets.each_second()
         for store in self._refused.by_uplink.values():
             store.each_second()
@@ -403,95 +374,27 @@ class Uplinks(FlowService[Compiled]):
         """Return warnings about stalled uplinks, whose values are queued on disk, and about budgets and topic
         errors.
         """
-        warnings = (*dict.fromkeys(self._stall_warnings().values()), *self._budget_warnings().values())
-        return ServiceHealth(warnings=(*warnings, *self._topic_errors), names_itself=True)
+        return ServiceHealth(warnings=(*self._reports.warnings(), *self._topic_errors), names_itself=True)
 
     def components(self) -> Iterator[Component]:
-        """Yield one health component for each uplink, including removed ones that still
-        have stored messages.
-        """
-        now_ns = self._clock.monotonic_ns()
-        stalls, budgets = self._stall_warnings(), self._budget_warnings()
-        for name, running in self._running.items():
-            report, store = running.uplink.report(), self._refused.by_uplink[name]
-            state, reason = assess(report, running.stalled_ns(report, now_ns), store)
-            message = stalls.get(name, "")
-            if name in budgets and not state.is_problem:
-                state, message = ComponentState.DEGRADED, budgets[name]
-                reason = message.removeprefix(f"uplink {name} ")
-            outboxes = chain.from_iterable(self._deliveries.lanes_of(name))
-            batches = sum(outbox.backlog for outbox in outboxes if not outbox.is_paused)
-            pending, unit = pending_work(batches, store)
-            if self._is_standby or running.is_closed:  # its records wait for the partner
-                pending = 0
-            if running.is_closed:
-                state, reason, message = ComponentState.STANDBY, report.reason, ""
-            yield Component(
-                kind=ComponentKind.UPLINK,
-                name=name,
-                state=state,
-                reason=reason,
-                message=message,
-                pending=pending,
-                pending_age_ns=0 if self._is_standby else self._deliveries.pending_age_ns(name),
-                unit=unit,
-                progress=report.acknowledged - report.own_acknowledged + report.quarantined,
-                tasks=(running.task,),
-                depends_on=(component_id(ComponentKind.JOURNAL, JOURNAL_NAME),),
-            )
-        yield from orphaned_components(self._refused.by_uplink)
-
-    def _budget_warnings(self) -> dict[str, str]:
-        return {warning.split()[1]: warning for warning in self._policy.budgets.warnings()}  # "uplink NAME …"
-
-    def _stall_warnings(self) -> dict[str, str]:
-        """Return a warning for each stalled uplink.
-
-        If all uplinks are stalled, they share one combined warning.
-        """
-        now_ns = self._clock.monotonic_ns()
-        reports = {name: running.uplink.report() for name, running in self._running.items()}
-        warnings = {
-            name: f"uplink {name} {reason}"
-            for name, report in reports.items()
-            if (reason := stall_reason_of(report, self._running[name].stalled_ns(report, now_ns)))
-        }
-        if len(warnings) < len(self._running):
-            return warnings
-        return dict.fromkeys(
-            warnings, f"no uplink is delivering, values are buffered on disk: {'; '.join(warnings.values())}"
-        )
+        """As `UplinkReports.components`."""
+        return self._reports.components()
 
     def status(self) -> tuple[UplinkStatus, ...]:
-        """Return the status of each uplink."""
-        return tuple([self._status_of(name, running) for name, running in self._running.items()])
+        """As `UplinkReports.status`."""
+        return self._reports.status()
 
     def summary(self) -> str:
-        """Return a summary of how many uplinks are up."""
-        up = [running.uplink.report().is_up for running in self._running.values()]
-        return f"uplinks {sum(up)} of {len(up)} up"
+        """As `UplinkReports.summary`."""
+        return self._reports.summary()
 
     def levels(self) -> Iterator[Level]:
-        """Yield the queue depths and limits of all uplinks."""
-        for name, running in self._running.items():
-            for level in running.uplink.levels():
-                yield level.of(name)
-            yield self._refused.by_uplink[name].level().of(name)
-            yield from self._deliveries.queue_levels(name)
+        """As `UplinkReports.levels`."""
+        return self._reports.levels()
 
     def metrics(self) -> Iterable[Family]:
-        """Yield the metric for unexpected acknowledgements from brokers."""
-        yield Family(
-            name="gateway_uplink_stray_acknowledgements_total",
-            help="Acknowledgements that match no sent message, which indicates a broker error.",
-            kind="counter",
-            samples=tuple(
-                [
-                    Sample(running.uplink.report().strays, (("uplink", name),))
-                    for name, running in self._running.items()
-                ]
-            ),
-        )
+        """As `UplinkReports.metrics`."""
+        return self._reports.metrics()
 
     # For `/v1/uplinks`
 
@@ -500,67 +403,5 @@ class Uplinks(FlowService[Compiled]):
         return self._refused.requests()
 
     def line_list(self) -> LineList:
-        """Return the network link state and data budget of each uplink."""
-        policy = self._policy
-        for name, running in self._running.items():
-            policy.refresh(name, running.uplink.report())
-        return LineList(
-            uplinks=tuple(
-                [
-                    line_view(
-                        name,
-                        policy.link_monitor(name),
-                        budget=policy.budgets.status(name),
-                        sends_less=policy.reason(name),
-                    )
-                    for name in self._running
-                ]
-            )
-        )
-
-    def _status_of(self, name: str, running: RunningUplink) -> UplinkStatus:
-        report = running.uplink.report()
-        self._policy.refresh(name, report)
-        cursors = self._deliveries.cursors(name)
-        outboxes = list(chain.from_iterable(self._deliveries.lanes_of(name)))
-        is_behind = any(outbox.has_backlog for outbox in outboxes)
-        ages_ns = [cursor.oldest_age_ns for cursor in cursors] if is_behind and not running.is_closed else []
-        if ages_ns:
-            ages_ns.append(self._deliveries.earlier_age_ns(name, self._clock.wall_ns()))
-        state, line = report.state.value, self._policy.link_monitor(name)
-        return UplinkStatus(
-            name=name,
-            kind=running.spec.kind,
-            peer=report.address,
-            state=state,  # type: ignore[arg-type]  # values of `LinkState`
-            since=rfc3339(self._times.since_ns(name, state, self._clock.wall_ns())),
-            reason=report.reason,
-            backlog=sum(outbox.backlog for outbox in outboxes),
-            backlog_bytes=sum(cursor.lag_bytes for cursor in cursors) if is_behind else 0,
-            backlog_age_s=max(ages_ns) / 1e9 if ages_ns else None,
-            in_flight=report.in_flight,
-            in_flight_limit=report.in_flight_max,
-            published_total=report.published,
-            acknowledged_total=report.acknowledged,
-            own_acknowledged_total=report.own_acknowledged,
-            messages_per_s=self._rates.per_second(name),
-            quarantined_total=report.quarantined,
-            dropped_total=sum(cursor.dropped_records for cursor in cursors)
-            + sum(
-                counts.dropped[DropReason.UNSTORED] + counts.dropped[DropReason.NOT_CONFIGURED]
-                for counts in {outbox.counts for outbox in outboxes}
-            )
-            + self._refused.by_uplink[name].contents.dropped,
-            thinned_values_total=sum(cursor.thinned_values for cursor in cursors)
-            + sum(outbox.downsampled_values for outbox in outboxes),
-            reconnects_total=max(0, report.connects - 1),
-            received_bytes_total=report.bytes_received,
-            sent_bytes_total=report.bytes_sent,
-            line=line.state.value,
-            line_bytes_per_s=round(line.throughput, 1) or None,
-            line_at_least=line.throughput > 0 and not line.is_exact,
-            need_bytes_per_s=round(line.demand, 1),
-            budget=self._policy.budgets.status(name),
-            sends_less=self._policy.reason(name),
-            spared_values_total=self._policy.dropped_values(name),
-        )
+        """As `UplinkReports.line_list`."""
+        return self._reports.line_list()

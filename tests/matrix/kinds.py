@@ -107,7 +107,7 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     ),
     "gateway/runtime/store.py": ("journal/values",),
     "gateway/runtime/uplink_health.py": ("uplink/cloud",),
-    "gateway/runtime/uplinks.py": ("uplink/cloud",),
+    "gateway/runtime/uplink_reports.py": ("uplink/cloud",),
     "gateway/pipeline/status/history.py": ("service/history",),
     "gateway/pipeline/status/model.py": ("task/new feature", "service/alarms", "service/alarms"),
     "gateway/features/shadows/service.py": (_NO_PLANT,),

@@ -15,7 +15,8 @@ from gateway.core.probation import Probation
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.uplink import UplinkReport
-from gateway.runtime.uplinks import RunningUplink, Uplinks
+from gateway.runtime.running_uplink import RunningUplink
+from gateway.runtime.uplinks import Uplinks
 
 S = 1_000_000_000
 

@@ -19,7 +19,7 @@ from gateway.config.proxy import HttpProxy
 from gateway.config.reconnect import Reconnect
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.site import LinkSpec
-from gateway.config.values import Duration, FileRef, Size, Text, duration_text
+from gateway.config.values import Duration, FileRef, HostPort, Size, Text, duration_text
 from gateway.core.duty import Output
 from gateway.core.errors import Problem
 
@@ -153,6 +153,9 @@ class BrokerLink(Link):
 
     def exclusive_output(self, _devices: Iterable[Device]) -> Output:
         return Output.SESSION
+
+    def tcp_peers(self) -> tuple[HostPort, ...]:
+        return () if self.proxy else (self.url.address,)
 
     def can_be_displaced(self) -> bool:
         return True  # both gateways of a pair use one session

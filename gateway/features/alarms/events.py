@@ -36,6 +36,13 @@ class _Change(AlarmView, frozen=True, kw_only=True, omit_defaults=True):
     also_to: tuple[str, ...] = ()  # destinations that selected a removed alarm until it was removed
 
 
+def is_quality_change(state: AlarmState, before: AlarmState) -> bool:
+    """Return whether a change concerns only the quality of the alarm's tag."""
+    return state == replace(
+        before, quality=state.quality, changed_ns=state.changed_ns, sequence=state.sequence
+    )
+
+
 class AlarmEvents:
     """Queues alarm changes and writes them to the journal in order."""
 

@@ -31,6 +31,7 @@ class AlarmRegister:
         """`first` is the sequence number of the next change."""
         self._on_change: Final = on_change
         self.last = first - 1  # sequence number of the last change
+        self.sequence_floor: Callable[[], int] = lambda: 0  # in a pair, `SequenceClock.now`
         self._alarms: dict[str, Alarm] = {}
         self._listed: Final[dict[str, Alarm]] = {}
         self._groups: dict[str, list[Alarm]] = {}
@@ -281,7 +282,7 @@ class AlarmRegister:
     # Internals
 
     def _next_sequence(self) -> int:
-        self.last += 1
+        self.last = max(self.last + 1, self.sequence_floor())
         return self.last
 
     def _update(self, alarm: Alarm, now: ClockReading, **changes: Any) -> None:

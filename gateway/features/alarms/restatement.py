@@ -24,7 +24,12 @@ class Restatement:
         self.names: tuple[str, ...] = ()
         self._register: Final = register
         self._events: Final = events
-        self._last_before: Final = register.last
+        self._last_before = register.last
+
+    def repeat(self, names: Iterable[str]) -> None:
+        """Publish these alarms again, because the other gateway of a pair may have published them last."""
+        self.names = tuple(dict.fromkeys((*names, *self.names)))
+        self._last_before = self._register.last
 
     def publish_ended(self, states: Iterable[AlarmState], now: ClockReading) -> None:
         """Queue `normal` for the alarms that ended just before a crash, and that this run does not have."""

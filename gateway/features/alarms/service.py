@@ -19,6 +19,7 @@ from gateway.core.alarms import AlarmAction, AlarmState, Fault
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
+from gateway.core.duty import Duty, OutputGate
 from gateway.core.errors import StorageError
 from gateway.core.metrics import Family
 from gateway.core.point import Layout
@@ -29,7 +30,7 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.ownerless import Ownerless
 from gateway.features.alarms.actions import Request
 from gateway.features.alarms.alarm import ClockReading
-from gateway.features.alarms.events import AlarmEvents
+from gateway.features.alarms.events import AlarmEvents, is_quality_change
 from gateway.features.alarms.history import AlarmChange, AlarmHistory
 from gateway.features.alarms.layout_alarms import LayoutAlarms
 from gateway.features.alarms.no_data import LayoutState, NoDataWatch
@@ -43,6 +44,7 @@ from gateway.features.alarms.reported import FAULTS_MAX, ReportedFaults
 from gateway.features.alarms.restatement import Restatement
 from gateway.features.alarms.run_marks import RunMarks, can_mark
 from gateway.features.alarms.search import AlarmSearch
+from gateway.features.alarms.sequence_clock import SequenceClock
 from gateway.features.alarms.storage import AlarmStorage, SavedAlarms
 from gateway.features.alarms.views import AlarmViews
 from gateway.pipeline.flow.hub import Hub
@@ -78,6 +80,7 @@ class AlarmService(FlowService[AlarmPlan]):
         launch: Launch,
         probation: Probation | None = None,
         ownerless: Ownerless | None = None,
+        gate: OutputGate | None = None,
     ) -> None:
         """Load the saved alarm list from the state directory, `state`."""
         self._hub: Final = hub
@@ -98,10 +101,14 @@ class AlarmService(FlowService[AlarmPlan]):
         last, now_ms = self._saved_state.sequence, clock.wall_ns() // 1_000_000
         first = now_ms if now_ms > last else last + _UNSAVED_CHANGES
         self._register: Final = AlarmRegister(self._on_change, first=first)
+        self._gate: Final = gate or OutputGate(clock)
+        self.sequence_clock: Final = SequenceClock(clock, first)
+        if self._gate.duty is not Duty.SINGLE:
+            self._register.sequence_floor = self.sequence_clock.now
         self._reported: Final = ReportedFaults(self._register)
         self._events: Final = AlarmEvents(note=hub.put_server_event, is_blocked=hub.is_blocked, clock=clock)
         self._first_sequence: Final = first
-        self._restatement: Final = Restatement(self._register, self._events)
+        self.restatement: Final = Restatement(self._register, self._events)
         self._requests: Final = OperatorActions(
             self._register,
             self._storage,
@@ -113,7 +120,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._pages: Final = AlarmViews(self._register, self._requests, launch=launch)
         self._search: Final = AlarmSearch(self._register, self._requests, clock)
         self._layouts: dict[Layout, tuple[PlannedLayout, LayoutAlarms]] = {}
-        self._no_data_watches: list[NoDataWatch] = []
+        self.no_data_watches: list[NoDataWatch] = []
         self._listeners: list[Callable[[AlarmState], None]] = []
         self._watched_layouts: set[Layout] = set()
         self._loop: Final = asyncio.get_running_loop()
@@ -163,9 +170,9 @@ class AlarmService(FlowService[AlarmPlan]):
             self._register.flood.restore(saved.flood, now.wall_ns - now.monotonic_ns, now.monotonic_ns)
             self._record_removed(saved.alarms, now)
             if self._marks.was_interrupted:
-                self._restatement.publish_ended(saved.unsent, now)
+                self.restatement.publish_ended(saved.unsent, now)
             names = [fault.name for fault in saved.faults] + [spec.name for spec in section.specs()]
-            self._restatement.names = (
+            self.restatement.names = (
                 tuple(names)
                 if self._marks.was_interrupted
                 else tuple(dict.fromkeys((*saved.to_restate, *changed)))
@@ -177,13 +184,13 @@ class AlarmService(FlowService[AlarmPlan]):
             self._layouts[planned.layout] = (
                 before if is_same and before is not None else (planned, self._create_layout_alarms(planned))
             )
-        watches = {watch.alarm: watch for watch in self._no_data_watches}
-        self._no_data_watches = []
+        watches = {watch.alarm: watch for watch in self.no_data_watches}
+        self.no_data_watches = []
         for no_data in section.silences:
             alarm = self._register.get(no_data.spec.name)
             watch = watches.get(alarm)
             is_same = watch is not None and watch.sources == no_data.sources
-            self._no_data_watches.append(
+            self.no_data_watches.append(
                 watch if is_same and watch is not None else NoDataWatch(alarm, no_data.sources, now)
             )
         return ()  # it watches whole batches, which is cheaper than a subscription per layout
@@ -261,7 +268,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._watch_values()
         self._end_mark_wait()
         self._is_stopped = True
-        self._is_saved &= not self._restatement.names and self._events.layout is None
+        self._is_saved &= not self.restatement.names and self._events.layout is None
         await self._save()
         await self._run_in_thread(self._history.close)
         self._storage.close()
@@ -273,9 +280,10 @@ class AlarmService(FlowService[AlarmPlan]):
         self._reported.remove_normal(now)
         for _, alarms in self._layouts.values():
             alarms.each_second(now)
-        for watch in self._no_data_watches:
-            watch.check(self._register, self._layout_state, now)
-        if self._restatement.publish(self._no_data_watches, now):
+        is_standby = self._gate.duty is Duty.STANDBY
+        for watch in self.no_data_watches:
+            watch.check(self._register, self._layout_state, now, is_standby=is_standby)
+        if not is_standby and self.restatement.publish(self.no_data_watches, now):
             self._is_saved = False
         self._after_change()
         if self._history.has_pending:
@@ -344,7 +352,9 @@ class AlarmService(FlowService[AlarmPlan]):
 
     def _on_change(self, state: AlarmState, before: AlarmState) -> None:
         self._is_saved = False
-        self._events.add(state, before)
+        # A standby's first reading would otherwise publish the state that it saved before its start.
+        if self._gate.duty is not Duty.STANDBY or not is_quality_change(state, before):
+            self._events.add(state, before)
         if state.is_active and not before.is_active:
             self._mark_soon(state, is_new=not listed_as(before))
         if self._register.find(state.name) is None:
@@ -384,7 +394,7 @@ class AlarmService(FlowService[AlarmPlan]):
     def _to_save(self, proposed: Iterable[AlarmState] = ()) -> SavedAlarms:
         alarms = tuple(self._register.persistent_states(proposed))
         flood = self._register.flood.to_saved(self._clock.wall_ns() - self._clock.monotonic_ns())
-        to_restate = self._restatement.names if self._is_stopped else ()
+        to_restate = self.restatement.names if self._is_stopped else ()
         saved = SavedAlarms(self._register.last, alarms, self._reported.to_saved(), flood, to_restate)
         unsent = tuple([state for state in self._events.unsent() if not self._is_configured(state.name)])
         return self._owners.annotate(replace(saved, selections=self._events.selections, unsent=unsent))
@@ -590,4 +600,5 @@ def create(ports: Ports) -> AlarmService:
         launch=ports.supervisor.launch,
         probation=ports.host(Probation),
         ownerless=ports.host(Ownerless),
+        gate=ports.host(OutputGate),
     )

@@ -14,11 +14,12 @@ import msgspec
 
 from gateway.api.ports import Ports
 from gateway.core.alarms import AlarmAction, AlarmState
+from gateway.core.duty import Duty, OutputGate
 from gateway.core.quality import BAD
 from gateway.core.shared_state import Absence, Confirm, Entries, Replacement, SharedTable
 from gateway.features.alarms.actions import Request, state_changes
 from gateway.features.alarms.alarm import Alarm, NoData
-from gateway.features.alarms.operator_actions import CHUNK, OperatorActions
+from gateway.features.alarms.operator_actions import CHUNK
 from gateway.features.alarms.register import UNSHELVED
 from gateway.features.alarms.service import AlarmService
 
@@ -29,6 +30,7 @@ _UNDOES: Final = {
     AlarmAction.IN_SERVICE: AlarmAction.OUT_OF_SERVICE,
 }
 _OF_ACTIVATION: Final = frozenset({AlarmAction.ACKNOWLEDGE, AlarmAction.CONFIRM, AlarmAction.COMMENT})
+_JOINING_ROUNDS: Final = 3
 _HANDLING: Final = ("is_acknowledged", "is_confirmed")
 _CONDITION: Final = ("is_active", "is_latched", "onset_ns", "value", "onset_value", "source_time_ns")
 
@@ -62,6 +64,18 @@ class Action(msgspec.Struct, frozen=True):
         return request.action is AlarmAction.OUT_OF_SERVICE
 
 
+class _Query(msgspec.Struct, frozen=True):
+    names: list[str]
+    sequence: int
+    has_joined: bool  # set once after a start, when it may have published states that were outdated
+
+
+class _Snapshot(msgspec.Struct, frozen=True):
+    alarms: list[AlarmState]
+    silent_ns: dict[str, int]  # the time without values, by no-data alarm
+    sequence: int
+
+
 class SharedAlarms:
     """The `TableOwner` of operator actions, and the `Follower` for activations that the standby missed."""
 
@@ -70,16 +84,19 @@ class SharedAlarms:
         self._confirm: Confirm  # set by `confirm_with`
         self._unlisted: dict[str, bytes] = {}
         self._differing: dict[str, tuple[int, int]] = {}  # both sequence numbers at the last snapshot
+        self._rounds = 0  # snapshots that this run has followed
+        self._gate: Final = ports.host(OutputGate)
+        self._gate.on_change(self._restate_at_takeover)
 
     def confirm_with(self, confirm: Confirm) -> None:
         """As `SharedTable.confirm_with`."""
         self._confirm = confirm
 
-    def _actions(self) -> OperatorActions | None:
+    def _service(self) -> AlarmService | None:
         if (service := self._ports.service(AlarmService, running_only=False)) is None:
             return None
         service.actions.share = self._share
-        return service.actions
+        return service
 
     async def _share(self, request: Request, states: Sequence[AlarmState]) -> None:
         kind = _UNDOES.get(request.action, request.action).name
@@ -95,15 +112,15 @@ class SharedAlarms:
 
     async def shared_entries(self) -> Entries:
         """Return the actions since the last call."""
-        self._actions()
+        self._service()
         entries, self._unlisted = self._unlisted, {}
         return Entries(entries, Absence.UNCHANGED)
 
     async def merge_entries(self, changes: Mapping[str, Replacement]) -> Collection[str]:
         """Repeat the partner's actions."""
-        if (actions := self._actions()) is None:
+        if (service := self._service()) is None:
             return ()
-        now_ns = self._ports.clock.wall_ns()
+        actions, now_ns = service.actions, self._ports.clock.wall_ns()
         received = {key: msgspec.json.decode(new, type=Action) for key, (_, new) in changes.items() if new}
         done, applied = [], []
         async with actions.write_lock:
@@ -122,30 +139,62 @@ class SharedAlarms:
                 await actions.record(applied)
         return done
 
+    def _restate_at_takeover(self) -> None:
+        """Publish the listed alarms, so that acknowledgements name this gateway's sequence numbers."""
+        if self._gate.duty in {Duty.ACTIVE, Duty.ISOLATED} and (service := self._service()) is not None:
+            service.restatement.repeat(state.name for state in service.current())
+
     def query(self) -> bytes:
         """Return the names of the listed alarms."""
-        alarms = () if (actions := self._actions()) is None else actions.register.list_alarms()
-        return msgspec.msgpack.encode([alarm.spec.name for alarm in alarms])
+        if (service := self._service()) is None:
+            return msgspec.msgpack.encode(_Query([], 0, has_joined=False))
+        names = [state.name for state in service.current()]
+        return msgspec.msgpack.encode(_Query(names, _sequence(service), self._rounds == _JOINING_ROUNDS))
 
     def snapshot(self, query: bytes) -> bytes:
-        """Return the alarms that either gateway lists, if this one knows their conditions."""
-        if (actions := self._actions()) is None:
+        """Return the alarms that either gateway lists, if their conditions are known or need attention."""
+        if (service := self._service()) is None:
             return b""
-        names, register = msgspec.msgpack.decode(query, type=list[str]), actions.register
-        alarms = dict.fromkeys((*register.list_alarms(), *filter(None, map(register.find, names))))
-        return msgspec.msgpack.encode([alarm.state for alarm in alarms if not alarm.reading.quality & BAD])
+        standby, register = msgspec.msgpack.decode(query, type=_Query), service.actions.register
+        service.sequence_clock.advance_to(standby.sequence)
+        alarms = dict.fromkeys((*register.list_alarms(), *filter(None, map(register.find, standby.names))))
+        if standby.has_joined:
+            service.restatement.repeat(alarm.spec.name for alarm in alarms)
+        now_ns = self._ports.clock.monotonic_ns()
+        silent_ns = {
+            watch.alarm.spec.name: watch.silent_ns(now_ns)
+            for watch in service.no_data_watches
+            if not watch.has_data
+        }
+        known = [
+            alarm.state
+            for alarm in alarms
+            if not alarm.reading.quality & BAD
+            or alarm.spec.name in silent_ns
+            or (alarm.state.is_active and not alarm.state.is_acknowledged)
+        ]
+        return msgspec.msgpack.encode(_Snapshot(known, silent_ns, _sequence(service)))
 
     def follow(self, snapshot: bytes) -> None:
         """Adopt each difference that two snapshots in a row show, when no action is in flight."""
-        if (actions := self._actions()) is None:
+        if (service := self._service()) is None:
             return
+        active, actions = msgspec.msgpack.decode(snapshot, type=_Snapshot), service.actions
+        self._rounds += 1
+        service.sequence_clock.advance_to(active.sequence)
+        for watch in service.no_data_watches:
+            watch.follow(active.silent_ns.get(watch.alarm.spec.name), self._ports.clock.monotonic_ns())
         before, self._differing = self._differing, {}
-        for state in msgspec.msgpack.decode(snapshot, type=list[AlarmState]):
+        for state in active.alarms:
             alarm = actions.register.find(state.name)
             if alarm is not None and (changes := _differences(alarm, state)):
                 self._differing[state.name] = alarm.state.sequence, state.sequence
                 if before.get(state.name) == self._differing[state.name]:
                     actions.update(alarm, changes)
+
+
+def _sequence(service: AlarmService) -> int:
+    return max(service.sequence_clock.now(), service.actions.register.last)
 
 
 def _differences(alarm: Alarm, active: AlarmState) -> dict[str, Any]:

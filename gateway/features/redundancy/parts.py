@@ -13,9 +13,12 @@ from gateway.features.redundancy.sharing.part import StatePart
 
 def create_parts(pair: Pair) -> list[PairPart]:
     """Create the parts of one gateway."""
-    parts: list[PairPart] = []
-    parts += [Backlog(pair), NotificationExchange(pair)]
-    parts.append(LinkHandover(pair))
-    parts.append(PairCommands(pair))
-    parts += [StatePart(pair), ConfigurationPart(pair)]
-    return parts
+    backlog = Backlog(pair)
+    return [
+        backlog,
+        NotificationExchange(pair),
+        LinkHandover(pair),
+        PairCommands(pair),
+        StatePart(pair, on_totals=backlog.trust_totals),
+        ConfigurationPart(pair),
+    ]

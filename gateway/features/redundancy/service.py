@@ -24,8 +24,9 @@ from gateway.features.redundancy.partner import Partner
 from gateway.features.redundancy.parts import create_parts
 from gateway.features.redundancy.ports import Pair, PairPart
 from gateway.features.redundancy.role.actions import RoleActions
-from gateway.features.redundancy.role.fitness import describe
+from gateway.features.redundancy.role.fitness import Fitness, describe
 from gateway.features.redundancy.role.metrics import role_families
+from gateway.features.redundancy.role.reachability import Reachability
 from gateway.features.redundancy.role.resources import fitness_of
 from gateway.features.redundancy.role.runner import RoleRunner
 from gateway.features.redundancy.views import FORCE_WARNING, PairGateway, PairView
@@ -43,13 +44,14 @@ class PairService(Service[PairSpec]):
         self._spec: Final = spec
         gate, store = ports.host(OutputGate), SharedStore(self._cluster_member, ports.clock)
         partner = Partner(spec.partner, send=self._send, launch=ports.supervisor.launch)
+        self._reachability: Final = Reachability(ports.site, every_s=spec.switch_after_ns / NS_PER_S)
         self._runner: Final = RoleRunner(
             spec,
             gate=gate,
             store=store,
             partner=partner,
             clock=ports.clock,
-            sample=lambda: fitness_of(ports.host(Status).model.report(), ports.site()),
+            sample=self._sample,
         )
         self.pair: Final = Pair(
             spec=spec, ports=ports, gate=gate, store=store, partner=partner, role=self._runner
@@ -60,6 +62,11 @@ class PairService(Service[PairSpec]):
         self._tasks: Final = {f"role {name}": run for name, run in self._runner.tasks().items()} | {
             f"pair {part.name}": part.run for part in self._parts
         }
+        self._tasks["role reachability"] = self._reachability.run
+
+    def _sample(self) -> Fitness:
+        sample = fitness_of(self._ports.host(Status).model.report(), self._ports.site())
+        return self._reachability.complete(sample, self._runner.comparison.partner)
 
     def part(self, kind: type[PartT]) -> PartT | None:
         """Return the part of a class, or None on a member that only votes."""

@@ -139,6 +139,7 @@ class Outbox:
         self._withheld: tuple[Position, Callable[[], bool]] | None = None  # the arguments of `withhold`
         self._credit = 0.0
         self.is_online = False
+        self.may_preload = True  # whether a server may take records while its client is disconnected
         self.in_flight = 0
         self.offered = 0
         self.sent = 0

@@ -6,6 +6,9 @@ import json
 import struct
 from contextlib import closing, suppress
 
+import pytest
+
+from drivers.dnp3.wire.link import encode_all
 from gateway.features.redundancy.backlog import outbox
 from tests import virtual_time
 from tests.declared_limits import reaches
@@ -121,18 +124,48 @@ async def receive_events(member, seconds):
     return values
 
 
-def test_a_control_centre_gets_only_unconfirmed_events_from_the_other_gateway(tmp_path):
+def outstation(member):
+    server = {"driver": "dnp3", "role": "outstation", "listen": f"127.0.0.1:{20000 + member}", "local": 10}
+    return SITE | {
+        "links": SITE["links"] | {"scada": server | {"masters": {"main": 1}}},
+        "expose": [{"link": "scada", "points": {"plc/count": {"at": "ai:0"}}}],
+    }
+
+
+async def poll_events(member, seconds):
+    """Act as a DNP3 master that reads and confirms one analog event at a time, and return the values."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", 20000 + member)
+    values = []
+    with closing(writer):
+        for poll in range(4 * seconds):
+            control = 0xC0 | poll % 16
+            writer.writelines(encode_all(0xC4, 10, 1, [bytes([0xC0, control, 1, 32, 2, 7, 1])]))
+            while True:
+                header = await reader.readexactly(10)
+                segment = (await reader.readexactly(header[2] - 3))[:-2] if header[2] > 5 else b""
+                if segment and segment[1] & 0x20:
+                    writer.writelines(encode_all(0xC4, 10, 1, [bytes([0xC0, segment[1] & ~0x20, 0])]))
+                if segment[2:3] == b"\x81":
+                    break
+            if segment[5:]:
+                values.append(int.from_bytes(segment[-2:], "little"))
+            await asyncio.sleep(0.25)
+    return values
+
+
+@pytest.mark.parametrize(("site", "receive"), [(serving, receive_events), (outstation, poll_events)])
+def test_a_control_centre_gets_only_unconfirmed_events_from_the_other_gateway(tmp_path, site, receive):
     async def play(rig):
         seen = set()
         for member in (1, 2, 1):
-            values = await receive_events(member, 14)
+            values = await receive(member, 14)
             assert len({value for value in seen.intersection(values) if value > 3}) <= 2, values
             assert values[-1] >= rig.registers[0] - 1
             seen.update(values)
             await asyncio.sleep(4)
         assert seen >= set(range(1, max(seen)))
 
-    scenario(tmp_path, serving, play)
+    scenario(tmp_path, site, play)
 
 
 @reaches("gateway.features.redundancy.backlog.outbox.SELECTED_VALUES_MAX")

@@ -167,3 +167,18 @@ def test_an_update_is_kept_although_its_restart_moves_the_role(tmp_path):
     site["uplinks"]["node"] = site["uplinks"]["cloud"] | {"kind": "sparkplug", "group": "plant"}
     site["publish"].append({"uplink": "node", "match": "plc/*"})
     run(main())
+
+
+@pytest.mark.simulation
+def test_a_partner_that_dies_during_its_trial_gets_the_next_edit(tmp_path):
+    async def main():
+        async with PairRig(tmp_path) as rig:
+            await asyncio.sleep(4)
+            await edit(rig, 2, with_limit(90))
+            await rig.until(lambda: limits(rig) == [90, 90])
+            await rig[1].kill()
+            await edit(rig, 2, with_limit(70))
+            await rig[1].start()
+            await rig.until(lambda: limits(rig) == [70, 70], 15)
+
+    run(main())

@@ -37,6 +37,7 @@ class PairOutbox(Outbox):
     def __init__(self, screen: Screen, *, is_server: bool, wake: Callable[[], None], **settings: Any) -> None:
         super().__init__(wake=self._on_wake, **settings)
         self.key = ""  # the stream's name in the reports
+        self.may_preload = False  # the client may be getting the same events from the partner
         self.is_server: Final = is_server
         self.has_current_values = False  # its rule publishes the values of tags, not events or rows
         self.needs_current_values = False

@@ -17,6 +17,7 @@ from gateway.features.redundancy.backlog.report import Delivered, Reads, Report
 from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.virtual_plan import VirtualPlan
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.subscriptions import LANES
 
@@ -35,6 +36,14 @@ class _Checkpoint(NamedTuple):
     reads: Reads
 
 
+def _layouts_with_totals(plan: VirtualPlan) -> Iterator[Layout]:
+    names: set[str] = set()
+    for point in plan.points:
+        if "prev" in point.names or any(source.tag in names for source in point.inputs):
+            names.add(point.shown.point.name)
+    return (layout for layout in plan.layouts if any(point.name in names for point in layout.declared_points))
+
+
 class Progress:
     """Builds this gateway's reports."""
 
@@ -47,6 +56,8 @@ class Progress:
         self._hub: Final = ports.host(Hub)
         self._journal: Final = ports.host(Journal)
         self._deliveries: Final = ports.host(Deliveries)
+        self._totals: frozenset[str] = frozenset()  # the layouts with values that depend on `prev`
+        self._totals_after: Position | None = None  # until then, they continue from before the start
         self._image: Image | None = None
         self._keys: dict[Layout, str] = {}
         self._timed: Final[list[TimedMark]] = []
@@ -84,6 +95,7 @@ class Progress:
                 scan = compiled.site.scans.get(layout.scan)
                 every_ns = None if scan is None else scan.every_ns
                 self.readings[self._keys[layout]].watch(image.snapshot(layout), every_ns)
+        self._totals = frozenset(map(self.key_of, _layouts_with_totals(compiled.virtual)))
         self.notes = frozenset(map(self.key_of, compiled.notes))
         self.facts = self.notes | frozenset(map(self.key_of, compiled.supplied))
 
@@ -104,8 +116,19 @@ class Progress:
         spilled = f"{Priority.SPILLED.name} "
         self._streams = {key: item for key, item in previous.streams.items() if not key.startswith(spilled)}
 
+    def trust_totals(self) -> None:
+        """Record that this gateway's totals are those of the pair from now on."""
+        self._totals_after = self._totals_after or self._hub.position
+
+    def is_outdated(self, key: str, position: Position) -> bool:
+        """Return whether a record has totals that lack what the partner counted before this run."""
+        if key not in self._totals or position[0] != self._journal.epoch:
+            return False
+        return self._totals_after is None or position <= self._totals_after
+
     def start_duty(self) -> None:
         """Record that this gateway publishes from now on."""
+        self.trust_totals()
         self._duties.append((self._hub.position, (self._journal.epoch, OPEN_END)))
         self._merge_duties()
 
@@ -143,7 +166,12 @@ class Progress:
     def report(self) -> Report:
         """Return the current report."""
         now_ns, end, journal = self._ports.clock.monotonic_ns(), self._hub.position, self._journal
-        reads = {key: readings.update(self._timed, now_ns) for key, readings in self.readings.items()}
+        reads = {
+            key: readings.coverage
+            if self._totals_after is None and key in self._totals
+            else readings.update(self._timed, now_ns)
+            for key, readings in self.readings.items()
+        }
         if self._timed:
             append_thinned(self._checkpoints, _Checkpoint(self._timed[-1].revision, end, reads))
         unwritten = [journal.committed(lane) for lane in LANES if journal.committed(lane) < journal.end(lane)]

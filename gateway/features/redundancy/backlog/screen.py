@@ -77,6 +77,8 @@ class RecordScreen:
 
     def _backlog_verdict(self, outbox: PairOutbox, entry: Entry) -> Verdict:
         progress, key = self._progress, self._progress.key_of(entry.batch.layout)
+        if progress.is_outdated(key, entry.position):
+            return Verdict.RELEASE
         if key in progress.facts:
             if key in progress.notes if outbox.is_server else progress.was_on_duty(entry.position):
                 return Verdict.SEND  # the partner may have no equivalent, as with a handshake

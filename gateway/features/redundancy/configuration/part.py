@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -29,6 +30,7 @@ from gateway.features.redundancy.state_file import StateFile
 COMPARE_S: Final = 3.0
 OFFER_S: Final = 120.0  # covers the check, the trial and a rollback
 RETRY_NS: Final = 30 * NS_PER_S
+_IDLE_ROUNDS: Final = 3  # without a sign of the trial, after which no verdict is expected
 _REPORT: Final = "configuration/1/report"
 _OFFER: Final = "configuration/1/offer"
 _FAILURES: Final = (GatewayError, msgspec.DecodeError)
@@ -55,7 +57,7 @@ class ConfigurationPart(PairPart):
         self._lock: Final = asyncio.Lock()  # held while an offer is sent or tried
         self._is_receiving = False
         self._tried = ("", "")  # the two digests of the last trial, which is not repeated
-        self._retry_ns = 0
+        self._retry_ns: dict[tuple[str, str], int] = {}  # by the digests of an offer that failed
         self._failure = ""  # of the last offer
         self._suspected = self._problem = ""
         self._configuration.before_reload(self._apply_to_standby)
@@ -151,7 +153,7 @@ class ConfigurationPart(PairPart):
         if own is not await self._running() or report.is_changing or self._is_changing():
             return None
         if own.summary == report.summary:
-            self._failure, self._tried, self._retry_ns = "", ("", ""), 0
+            self._failure, self._tried, self._retry_ns = "", ("", ""), {}
             await self._remember(_Agreement(own.summary.digest))
             return ""
         digests, now_ns = (own.summary.digest, report.summary.digest), self._pair.ports.clock.monotonic_ns()
@@ -159,14 +161,14 @@ class ConfigurationPart(PairPart):
             own.is_paired
             and self._may_replace(report)
             and digests != self._tried
-            and now_ns >= self._retry_ns
+            and now_ns >= self._retry_ns.get(digests, 0)
         ):
             try:
                 async with self._lock:
                     self._failure = first_few(await self._offer(own, report), 3)
                 self._tried = digests
             except _FAILURES as error:
-                self._failure, self._retry_ns = str(error), now_ns + RETRY_NS
+                self._failure, self._retry_ns = str(error), {digests: now_ns + RETRY_NS}
             return None
         return (
             f"the configuration differs from that of {self._partner_name} in "
@@ -219,10 +221,29 @@ class ConfigurationPart(PairPart):
             is_forced=is_forced,
         )
         await self._remember(_Agreement(offer.replaces, bundle.summary.digest))
-        body = await self._pair.partner.request(_OFFER, msgspec.msgpack.encode(offer), timeout_s=OFFER_S)
+        body = await self._request_trial(offer)
         rejections = msgspec.msgpack.decode(body, type=Verdict).rejections
         await self._remember(_Agreement(offer.replaces if rejections else bundle.summary.digest))
         return [f"{self._partner_name} rejects the configuration: {line}" for line in rejections]
+
+    async def _request_trial(self, offer: Offer) -> bytes:
+        """Return the verdict. Stop waiting if the partner is gone, or has restarted and lost the offer."""
+        pair, idle_rounds = self._pair, 0
+        trial = asyncio.create_task(
+            pair.partner.request(_OFFER, msgspec.msgpack.encode(offer), timeout_s=OFFER_S)
+        )
+        try:
+            while not trial.done():
+                if idle_rounds == _IDLE_ROUNDS:
+                    raise PartnerUnreachableError(f"{self._partner_name} did not finish its trial")
+                await asyncio.wait([trial], timeout=COMPARE_S)
+                if not trial.done():
+                    with suppress(PartnerUnreachableError):
+                        is_trying = pair.role.has_partner and (await self._request_report()).is_changing
+                        idle_rounds = 0 if is_trying else idle_rounds + 1
+            return trial.result()
+        finally:
+            trial.cancel()
 
     async def _serve_report(self, _body: bytes) -> bytes:
         summary = (await self._running()).summary

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Final
@@ -40,11 +40,12 @@ class StatePart(PairPart):
 
     name = "state"
 
-    def __init__(self, pair: Pair) -> None:
+    def __init__(self, pair: Pair, *, on_totals: Callable[[], None]) -> None:
+        """`on_totals()` is called just before the standby adopts the active gateway's totals."""
         self._pair: Final = pair
         tables = list(_tables(pair))
         self._replicators: Final = [Replicator(pair, table) for table in tables]
-        self._totals: Final = SharedTotals(pair)
+        self._totals: Final = SharedTotals(pair, on_totals)
         self._followers: Final[dict[str, Follower]] = {"totals": self._totals}
         self._followers.update((table.name, table.follower) for table in tables if table.follower)
         self._errors: Final[dict[str, str]] = {}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -39,7 +40,8 @@ def _distance(first: Total, second: Total) -> float:
 class SharedTotals:
     """A `Follower` for the calculated tags that use `prev`."""
 
-    def __init__(self, pair: Pair) -> None:
+    def __init__(self, pair: Pair, on_follow: Callable[[], None]) -> None:
+        self._on_follow: Final = on_follow
         self._pair: Final = pair
         self._hub: Final = pair.ports.host(Hub)
         self._clock: Final = pair.ports.clock
@@ -86,6 +88,7 @@ class SharedTotals:
                     totals.append(total)
                 else:
                     postponed[tag] = rounds + 1
+        self._on_follow()
         self._hub.adopt_totals(totals)
         self._postponed = postponed
         if state.totals:
