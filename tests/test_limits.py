@@ -14,6 +14,7 @@ from tests.source_files import files_with, module_name, python_files, tree_of
 
 CONTAINERS = {"deque", "OrderedDict", "Queue", "LifoQueue", "PriorityQueue", "SimpleQueue"}
 EXEMPT = {  # queues that are bounded by something that is counted elsewhere
+    "gateway.features.redundancy.commands.receipts.Receipts._dropped": "OVERDUE_MAX; counted as dropped",
     "gateway.features.redundancy.backlog.outbox.PairOutbox._selected": "SELECTED_VALUES_MAX, with a warning",
     "drivers.text.driver.TextDriver._held": "HELD_MAX; further lines are counted and reported",
     "gateway.pipeline.flow.scan_rows.RowReporter._parts": "the parts of one scan, at most one for each tag",

@@ -89,27 +89,29 @@ def test_losing_the_lease_cancels_queued_commands_and_selections(tmp_path):
 
 
 def test_messages_are_still_handled_after_the_claim_of_an_id_has_timed_out(tmp_path, monkeypatch):
+    site = command_site()
+    del site["commands"][0]["when"]  # only then does a command start eagerly
+
     async def main():
-        async with CommandRig(tmp_path) as rig:
+        async with CommandRig(tmp_path, site) as rig:
             await rig.lead(3)
             handle = rig.commands(1).handle_message
 
             def handle_without_majority(message):
                 monkeypatch.undo()
-                rig.isolate(1)
+                rig.network.cut(1, 3)  # it still hears the leader, so only the timeout ends the request
                 handle(message)
-                rig.network.loop.call_later(0.1, rig[1].pause)
+                rig.send(3, "waiting")
 
             monkeypatch.setattr(rig.commands(1), "handle_message", handle_without_majority)
             rig.send(1, "first")
             await rig.until_active(2)
-            rig[1].resume()
             await asyncio.sleep(1)
             rig.heal()
             await asyncio.sleep(5)
             await rig.switch()
             assert await rig.outcome(2, "second") == "sent"
-            assert rig.written() == [(1, 2)]
+            assert rig.written() == [(2, 3), (1, 2)]
 
     run(main())
 
