@@ -73,6 +73,8 @@ def _overlaps(facts: Facts) -> Iterator[tuple[float, float]]:
     yield 0, facts.takeovers[0].at_s + overlap_s
     for role in facts.takeovers:
         yield role.at_s - overlap_s, role.at_s
+        for cut in facts.upsets({"broker"}, role.at_s - RECONNECT_S, role.at_s, 3 - role.member):
+            yield cut.from_s - overlap_s, cut.from_s  # the last deliveries before this failover
     for upset in facts.upsets(ABSENCES | {"plc", "all", "edit", "disk"}, 0, facts.end_s):
         if upset.member != 3:
             scans = (r.at_s for r in facts.readings if (r.member, r.device) == (upset.member, "plc"))
