@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from drivers.dicom.editing.file import DicomFile, ascii_value
 from drivers.dicom.wire.dataset import TRANSFER_SYNTAX, read_stream
-from drivers.dicom.wire.streams import TRUNCATED
+from drivers.dicom.wire.streams import TruncatedFileError
 from gateway.core.document_editing import Content
 
 UID: Final = re.compile(r"[0-9A-Za-z][0-9A-Za-z._-]{0,63}")  # some devices use more than digits and dots
@@ -41,9 +41,9 @@ def read_whole_identity(content: Content) -> Identity | None:
     try:
         file = DicomFile(content)
         texts = [*(ascii_value(file.root, tag) for tag in _TAGS[:-1]), file.syntax]
-    except ValueError as error:
-        if str(error) == TRUNCATED:
-            raise
+    except TruncatedFileError:
+        raise
+    except ValueError:
         return None
     return Identity(*(text if UID.fullmatch(text) else "" for text in texts))
 

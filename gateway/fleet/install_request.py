@@ -75,3 +75,8 @@ def board_mark(state: FirmwareState | None) -> str:
     if state is None:
         return ""
     return f"{state.order} {state.step} {state.wait} {state.is_busy} {state.version} {state.image_hash}"
+
+
+def is_rolling_back(reason: str) -> bool:
+    """Return whether an update is rolling back. Released installers report this only in its reason."""
+    return reason.startswith(ROLLING_BACK)

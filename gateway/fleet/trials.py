@@ -18,7 +18,7 @@ def rollouts(state: Path) -> Iterator[tuple[str, bool]]:
     """Yield each attempt, and whether it was rolled back."""
     if (status := _read_status(state)) is None:
         return
-    from gateway.fleet.install_request import ROLLING_BACK
+    from gateway.fleet.install_request import is_rolling_back
     from gateway.fleet.report import IN_PROGRESS
 
     installed_rollouts = {installed.rollout for installed in status.installed} - {status.repairing}
@@ -28,7 +28,7 @@ def rollouts(state: Path) -> Iterator[tuple[str, bool]]:
             continue
         name = f"rollout {update.rollout} attempt {update.attempt}"
         if update.phase in IN_PROGRESS:
-            yield name, update.reason.startswith(ROLLING_BACK)
+            yield name, is_rolling_back(update.reason)
         elif update.phase in {"failed", "retrying"}:
             yield name, True
 
@@ -37,12 +37,12 @@ def is_rolling_back(state: Path) -> bool:
     """Return whether the installer is undoing an update, either on probation or after it was kept."""
     if (status := _read_status(state)) is None:
         return False
-    from gateway.fleet.install_request import ROLLING_BACK
+    from gateway.fleet.install_request import is_rolling_back
     from gateway.fleet.report import IN_PROGRESS
 
     kept = {installed.rollout for installed in status.installed} - {status.repairing}
     return any(
-        update.phase in IN_PROGRESS and (update.rollout in kept or update.reason.startswith(ROLLING_BACK))
+        update.phase in IN_PROGRESS and (update.rollout in kept or is_rolling_back(update.reason))
         for update in status.updates
     )
 

@@ -42,6 +42,10 @@ _BASE: Final = re.compile(r"\s*base\s+(hex|dec)(?:\s+timestamps\s+(absolute|rela
 _TOLERANCE_S: Final = 2
 
 
+class _LengthError(ValueError):
+    """A frame has the wrong number of data bytes. The message is the expected number."""
+
+
 class _Start:
     """Determines the start of the measurement, in ns since 1970, from the dates in the file
     (0 if unknown).
@@ -112,7 +116,7 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
             data = _data(rest.split(None, length)[:length], length, base)
             identifier = _identifier(digits + mark, rest, base)
         except ValueError as error:
-            notes.skip(number, line.strip(), str(error) if "byte" in str(error) else _EXPECTED)
+            notes.skip(number, line.strip(), str(error) if isinstance(error, _LengthError) else _EXPECTED)
             continue
         yield Recorded((identifier, data, start_ns + time_ns), channel, direction in "Tt")
 
@@ -121,7 +125,7 @@ def _data(tokens: Sequence[str], length: int, base: int) -> bytes:
     """Parse the data bytes. Raises ValueError if they are invalid or there are not `length` of them."""
     data = bytes.fromhex("".join(tokens)) if base == 16 else bytes(map(int, tokens))
     if len(data) != length:
-        raise ValueError(f"{length} bytes")
+        raise _LengthError(f"{length} bytes")
     return data
 
 
@@ -165,7 +169,7 @@ def _fd_frame(tokens: Sequence[str], base: int, time_ns: int) -> Recorded | None
     length = int(length_text)
     can_id = _identifier(identifier, "", base)
     if length > 64:
-        raise ValueError("at most 64 bytes")
+        raise _LengthError("at most 64 bytes")
     content = _data(data[:length], length, base)
     # After the data come duration, bit count and flags. Flag bit 4 marks remote frames, bit 12 CAN FD.
     flags = int(data[length + 2], 16) if len(data) > length + 2 else 0

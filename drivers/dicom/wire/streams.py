@@ -13,6 +13,10 @@ INFLATED_BYTES_MAX: Final = 4 << 30
 TRUNCATED: Final = "found a file that ends in the middle of an attribute, expected a complete DICOM file"
 
 
+class TruncatedFileError(ValueError):
+    """The file ends in the middle of an attribute."""
+
+
 class Reader:
     """Reads forward in a stream of chunks. Reading beyond the end raises ValueError."""
 
@@ -48,7 +52,7 @@ class Reader:
             self.position += available
             self._chunk, self._at = next(self._chunks, b""), 0
             if not self._chunk:
-                raise ValueError(TRUNCATED)
+                raise TruncatedFileError(TRUNCATED)
         self._at += count
         self.position += count
 
@@ -56,7 +60,7 @@ class Reader:
         """Consume exactly `count` bytes and yield them in chunks."""
         while count:
             if not self.peek(1):
-                raise ValueError(TRUNCATED)
+                raise TruncatedFileError(TRUNCATED)
             chunk = self.read(min(count, len(self._chunk) - self._at))
             count -= len(chunk)
             yield chunk
@@ -83,7 +87,7 @@ def inflate(chunks: Iterable[bytes], bytes_max: int = 0) -> Iterator[bytes]:
         if data:
             yield data
         elif not chunk and not inflater.eof:
-            raise ValueError(TRUNCATED)
+            raise TruncatedFileError(TRUNCATED)
     for _ in remaining:
         """The store verifies a file only when it is read to its end."""
 

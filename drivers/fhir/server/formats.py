@@ -26,6 +26,10 @@ _NAMES: Final[Mapping[str, str]] = {
 }
 
 
+class UnsupportedMediaTypeError(UnreadableResourceError):
+    """The Content-Type of a request is not a FHIR format."""
+
+
 def response_format(request: Request, requested: str | None) -> str | None:
     """Return the response format, or None if it is unsupported.
 
@@ -51,7 +55,7 @@ def read_body(request: Request) -> Resource:
             raise UnreadableResourceError(first.found, first.expected, line=first.line, place=first.place)
         return parsed.resource
     if format_ is None:
-        raise UnreadableResourceError("another Content-Type", f"{JSON} or {XML}")
+        raise UnsupportedMediaTypeError("another Content-Type", f"{JSON} or {XML}")
     return read_json(request.body)
 
 

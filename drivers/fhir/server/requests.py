@@ -18,7 +18,7 @@ from drivers.fhir.server import responses
 from drivers.fhir.server.access import CREATE, READ, SEARCH, UPDATE, AccessControl, Client
 from drivers.fhir.server.audit_events import AuditPage, audit_page
 from drivers.fhir.server.capabilities import AUDIT, capability_statement
-from drivers.fhir.server.formats import XML, read_body, response_format
+from drivers.fhir.server.formats import XML, UnsupportedMediaTypeError, read_body, response_format
 from drivers.fhir.server.http_session import Request, Response
 from drivers.fhir.server.queries import InvalidSearchError, read_query
 from drivers.fhir.server.responses import BASE, FhirRequestError
@@ -314,7 +314,7 @@ class FhirRequests:
         try:
             resource, findings = await self._thread.run(lambda: self._parse_and_validate(call.request))
         except UnreadableResourceError as error:
-            status = 415 if "Content-Type" in error.found else 400
+            status = 415 if isinstance(error, UnsupportedMediaTypeError) else 400
             raise FhirRequestError(status, str(error), place=error.place) from None
         if resource.get("resourceType") != type_:
             raise FhirRequestError(

@@ -13,10 +13,10 @@ from gateway.fleet.agent.memory import RolloutNotes
 from gateway.fleet.agent.obstacles import obstacle, time_obstacle
 from gateway.fleet.agent.situation import ClusterSeat, Situation
 from gateway.fleet.install_request import (
-    ROLLING_BACK,
     InstallRequest,
     SuspendedJob,
     board_mark,
+    is_rolling_back,
 )
 from gateway.fleet.installer.record import slot_of
 from gateway.fleet.manifest import KINDS
@@ -124,7 +124,7 @@ def _recall(situation: Situation) -> InstallRequest | None:
     numbers = [
         update.rollout
         for update in running
-        if not update.reason.startswith(ROLLING_BACK)
+        if not is_rolling_back(update.reason)
         and (update.rollout == installer.repairing or not situation.is_installed(update.rollout))
     ]
     if situation.pending is not None and situation.pending.action == "install":

@@ -36,6 +36,10 @@ POLL_INTERVAL_S: Final = 1.0  # interval for checking the identity, the settings
 POLL_NOW_TIMEOUT_S: Final = 25.0  # a slower poll continues after `ask-now` has returned
 
 
+class _NotJoinedError(FleetError):
+    """The gateway has not joined a fleet."""
+
+
 class AgentProcess:
     """The agent's process.
 
@@ -47,7 +51,7 @@ class AgentProcess:
         self._clock: Final = clock
         self._release: Final = self._current_release()
         self._agent: Agent | None = None
-        self._no_agent_reason = NOT_JOINED  # why there is no agent
+        self._start_error: FleetError = _NotJoinedError(NOT_JOINED)  # why there is no agent
         # set while requests are accepted; cleared while the agent is being replaced
         self._is_open: Final = asyncio.Event()
         self._requests: Final[set[asyncio.Task[None]]] = set()  # requests in progress
@@ -104,7 +108,7 @@ class AgentProcess:
             while not self._is_open.is_set():
                 await self._is_open.wait()
             if self._agent is None:
-                raise FleetError(self._no_agent_reason)
+                raise FleetError(str(self._start_error))
             request = asyncio.create_task(work(self._agent))
             self._requests.add(request)
             request.add_done_callback(self._requests.discard)
@@ -119,13 +123,13 @@ class AgentProcess:
         try:
             identity = read_identity(self._locations)
             if identity is None:
-                raise FleetError(NOT_JOINED)
+                raise _NotJoinedError(NOT_JOINED)
             settings = read_settings(self._locations.settings, FleetSettings) or FleetSettings()
             gateway = Gateway(locations=self._locations, identity=identity, settings=settings)
             agent = Agent(gateway, self._clock, is_prompt=is_prompt)
         except FleetError as error:
-            self._no_agent_reason = str(error)
-            _log.warning("agent cannot start yet", extra={"reason": self._no_agent_reason})
+            self._start_error = error
+            _log.warning("agent cannot start yet", extra={"reason": str(self._start_error)})
             return None
         facts = {"gateway": identity.gateway, "group": identity.group, "server": identity.url or "none"}
         _log.info("the agent runs", extra=facts)
@@ -165,8 +169,8 @@ class AgentProcess:
         """Return the socket's request handlers. Each responds with the agent's view."""
 
         async def status(_: LocalRequest) -> AgentView:
-            if self._agent is None and self._no_agent_reason != NOT_JOINED:
-                raise FleetError(self._no_agent_reason)
+            if self._agent is None and not isinstance(self._start_error, _NotJoinedError):
+                raise FleetError(str(self._start_error))
             return AgentView() if self._agent is None else self._agent.view()
 
         async def notified(request: LocalRequest) -> AgentView:
