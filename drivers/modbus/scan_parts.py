@@ -105,7 +105,7 @@ class ScanCompiler:
         factors = distant_factors(tags, fields, options)
         distant = [column for group in factors for column in group.columns]
         block_fields = fields.unscaled(distant) if distant else fields
-        guards = (*factors, *expectations(device_model(device), tags, options))
+        guards: tuple[Guard, ...] = (*factors, *expectations(device_model(device), tags, options))
         return planner.make_plan(_Requested(tags, block_fields), options), fields, block_fields, guards
 
 

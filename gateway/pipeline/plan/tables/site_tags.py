@@ -116,7 +116,9 @@ class TagTables:
         tags = [(device, name, tag) for device in devices for name, tag in self.tags(device).items()]
         inherited = (key for device in devices for key in self.defaults(device))
         keys = list(dict.fromkeys([*FIRST_COLUMNS, *(key for _, _, tag in tags for key in tag), *inherited]))
-        settings = {device: {"defaults": {}} | self.settings("devices").get(device, {}) for device in devices}
+        settings: dict[str, dict[str, Any]] = {
+            device: {"defaults": {}} | self.settings("devices").get(device, {}) for device in devices
+        }
         written = dict.fromkeys(key for entry in settings.values() for key in entry)
         device_keys = [*(key for key in written if key not in {"use", "defaults"}), "use", "defaults"]
         ends = {
