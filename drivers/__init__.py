@@ -2,3 +2,5 @@
 
 Start with `kinds`, the list of shipped drivers, then any driver's plugin.py.
 """
+
+import gateway  # noqa: F401 - it resolves the import paths of earlier releases

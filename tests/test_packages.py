@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway import MOVED
+from gateway.moved_modules import MOVED
 
 ROOT = Path(__file__).parents[1]
 SOURCE = ("gateway", "drivers", "firmware_bridge", "driver_conformance")
