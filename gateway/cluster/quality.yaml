@@ -50,6 +50,7 @@ in the gateway:
   only the leader executes commands: {status: done, proof: [tests/cluster/test_leading_commands.py]}
   a pair does not repeat a command without an id that an unbroken connection delays: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   a pair never repeats a command without an id: {status: todo, why: "a copy that is over 30 s old looks like a new command if the broker delivers it more than 3 s after a reconnection"}
+  a retained value of a pair never goes back in time: {status: todo, why: "an active gateway that reconnects to the broker sends its waiting values as retained, even if its isolated partner has published newer ones"}
   a pair warns of each bridged pulse that it misses: {status: todo, why: "an edge is not seen if the source was not read at the time, as on an exclusive link during a failover"}
   command ids survive a forced period and restarts around it: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py]}
   a forced gateway and its partner share ids without any contact: {status: exempt, why: "no message can carry them; the warning of `force` says so"}
