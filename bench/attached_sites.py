@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.rows import Figures, Plan
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
 from tests.system.waiting import until
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.rig import RigError
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put, Transaction

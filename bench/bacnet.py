@@ -17,15 +17,15 @@ from bench.rig import ROOT, RigError
 from bench.rows import Figures
 from drivers.bacnet.assemble import LinkParts
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.ports import Sink
 from gateway.features.demo.ports import free_port
 from gateway.pipeline.plan.kinds import kinds
-from tests.client.recording_sink import FakeReceipt, RecordingSink
-from tests.peers import PEERS
+from tests.kit.recording_sink import FakeReceipt, RecordingSink
+from tests.support.peers import PEERS
 
 SCRIPTS: Final = ROOT / "tests/drivers/bacnet"
 INPUTS: Final = 400

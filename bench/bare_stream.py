@@ -11,7 +11,7 @@ from typing import Any
 
 import grpc
 
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from gateway.cluster.storage.generated.object_service_pb2 import (
     ChunkReceipt,
     PutChunksRequest,

@@ -29,13 +29,13 @@ import msgspec
 
 from bench.etcd import EtcdClient
 from bench.rig import ROOT, Proc, RigError, running, usage_of
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from gateway.aio.tls import TlsFiles, client_context
 from gateway.cluster.client import ClusterClient
 from gateway.features.demo.ports import free_port
 from tests.cluster.members import NAME, Members
 from tests.cluster.pbft_members import PbftMembers
-from tests.peers import PEERS
+from tests.support.peers import PEERS
 from tests.system.waiting import LOOPBACK
 
 VALUE: Final = b"v" * 256

@@ -28,7 +28,7 @@ from gateway.config.load import load
 from gateway.core.errors import LinkError
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.gateway_client import GatewayClient
-from tests.peers import free_port
+from tests.support.peers import free_port
 
 PLANT = ROOT / "configs" / "plant"
 BROKER_PORT = 18830  # the port used in the configuration files

@@ -24,9 +24,9 @@ from bench.rig import Plant, Programs, RigError, Usage, plant, running, usage_of
 from bench.rows import Figures, Plan, gateway
 from bench.sites import SiteSpec, Topics, write_site
 from bench.telegraf import make_telegraf_launcher
-from tests.influxdb import InfluxDb, influxdb
-from tests.peers import PEERS
-from tests.postgres import PASSWORD, Postgres, postgres
+from tests.support.influxdb import InfluxDb, influxdb
+from tests.support.peers import PEERS
+from tests.support.postgres import PASSWORD, Postgres, postgres
 from tests.system.process import Gateway
 
 BACKLOG_BYTES = 16 << 20

@@ -18,7 +18,7 @@ from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.channel import Channel
 from drivers.dnp3.wire.events import Received, ResponseComplete
 from drivers.dnp3.wire.master import MasterSession
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 
 MASTER: Final = 1
 OUTSTATION: Final = 10

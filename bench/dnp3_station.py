@@ -22,7 +22,7 @@ from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.link import DIR, PRM, Deframer, Frame, encode
 from drivers.dnp3.wire.terms import Function, Primary, Secondary
 from drivers.dnp3.wire.transport import segments
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from tests.drivers.dnp3.link_frames import data_frame
 
 MASTER: Final = 1

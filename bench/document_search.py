@@ -17,10 +17,10 @@ from bench.hl7_senders import HEAD, REST
 from bench.rig import running
 from bench.rows import GATEWAY, Figures
 from gateway.aio.clock import SystemClock
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.features.demo.ports import free_port
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.store import DocumentSettings
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.storage.store import DocumentSettings
 from gateway.terminal.control_client import call
 
 DOCUMENTS: Final = 100_000

@@ -20,7 +20,7 @@ from bench.rig import ROOT, RigError, broker, running, wait_for
 from bench.rows import Figures, Plan
 from gateway.core.errors import LinkError
 from gateway.terminal.gateway_client import GatewayClient
-from tests.peers import free_port
+from tests.support.peers import free_port
 
 BASELINE: Final = "68d5e9b"
 PERIOD_MS: Final = 50  # of scans, and of changes in the simulators

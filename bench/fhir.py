@@ -18,7 +18,7 @@ from drivers.fhir.validation.validator import Validator
 from tests.drivers.fhir import verdict_cases
 from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
 from tests.drivers.fhir.hapi_peer.mutation import mutants
-from tests.peers import PEERS
+from tests.support.peers import PEERS
 
 ROUNDS: Final = 7  # the fastest round is reported
 MUTANTS: Final = 2000

@@ -30,7 +30,7 @@ from gateway.fleet.report import Installed, Report
 from gateway.fleet.settings import Address, ServerSettings
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import ServerClient
-from tests.peers import PEERS
+from tests.support.peers import PEERS
 
 GATEWAYS = 300
 ROUNDS = 3

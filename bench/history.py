@@ -25,8 +25,8 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.formatting import rfc3339
 from gateway.core.history import Page
 from gateway.core.point import Priority
-from gateway.pipeline.journal.historian import LIMIT_MAX, Historian, RunningEpoch
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.queries.historian import LIMIT_MAX, Historian, RunningEpoch
 from gateway.pipeline.views.history import SpanRow, build_query, build_response
 
 HOUR_NS = DAY_NS // 24

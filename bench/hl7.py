@@ -27,7 +27,7 @@ from bench.scan_periods import TimeSpan, compute_scan_periods
 from drivers.hl7.documents import KIND
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.peer_programs import PEER
-from tests.peers import PEERS
+from tests.support.peers import PEERS
 
 READ: Final = ("MSH-10", "PID-3.1", "PID-5.1", "OBR-4.1", "OBX-5.1")
 ROUNDS: Final = 5  # the fastest round is reported

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 
 W: Final = 8  # acknowledge after this many frames, as the standard recommends
 EVERY_S: Final = 0.1

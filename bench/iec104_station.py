@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 
 K: Final = 12  # maximum number of unacknowledged frames, as the standard recommends
 STATION: Final = 47

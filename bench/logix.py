@@ -24,7 +24,7 @@ from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from tests.peers import PEERS
+from tests.support.peers import PEERS
 
 TAGS: Final = 1_000
 NAMES: Final = tuple(f"Tag_{number:04}" for number in range(TAGS))

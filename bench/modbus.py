@@ -24,14 +24,14 @@ from bench.sites import SiteSpec, Topics, write_site
 from drivers.modbus.decode import compile_block
 from drivers.modbus.field import DataType, Field
 from drivers.modbus.planner import Block
-from drivers.modbus.scan import Assembly, BlockRead
+from drivers.modbus.polling.scan import Assembly, BlockRead
 from drivers.modbus.wire import rtu
 from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.pdu import Table
 from gateway.core.point import Layout, Point, ValueType
-from gateway.core.scale import Scale
+from gateway.core.values.scale import Scale
 from gateway.features.demo.ports import free_port
-from gateway.pipeline.flow.report import Reporter, ReportPolicy
+from gateway.pipeline.flow.reporting.report import Reporter, ReportPolicy
 
 REGISTERS: Final = 120
 CLIENTS: Final = 16

@@ -30,7 +30,7 @@ from bench.formula import POSITION, Mode, compute_registers, compute_version_at
 from bench.sites import SiteSpec, Topics, write_site
 from drivers.modbus.assemble import LinkParts, make_driver
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import loop_factory
+from gateway.aio.host.loop import loop_factory
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.pipeline.plan.compiled import compile_site

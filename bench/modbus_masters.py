@@ -24,7 +24,7 @@ from typing import Any, Final
 import msgspec
 
 from bench.formula import POSITION, SERIES, Mode, compute_registers
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 
 UNIT: Final = 1
 EVERY_S: Final = 0.1

@@ -19,8 +19,8 @@ from paho.mqtt.enums import CallbackAPIVersion
 from bench.rig import Proc, RigError, Usage, broker, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from bench.telegraf import AGENT, build_telegraf
-from tests.influxdb import InfluxDb, influxdb
-from tests.peers import PEERS
+from tests.support.influxdb import InfluxDb, influxdb
+from tests.support.peers import PEERS
 
 MESSAGES_PER_S: Final = 2_000
 TICKS_PER_S: Final = 100

@@ -24,7 +24,7 @@ from cryptography import x509
 
 from bench.rig import RigError
 from bench.rows import Figures, Plan
-from drivers.opcua.certificates import CertificateFolder
+from drivers.opcua.security.certificates import CertificateFolder
 from tests.drivers.opcua.costs import PERIOD_S, Subscriber, cpu_s, cpu_while, print_port, running
 from tests.drivers.opcua.scripted_client import ScriptedClient, der
 

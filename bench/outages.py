@@ -18,20 +18,20 @@ from typing import Final
 from bench.rig import RigError
 from bench.rows import Figures
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Listener, Medium
+from gateway.aio.server.listener import Listener, Medium
 from gateway.aio.tls import TlsFiles, client_context, server_context
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.changes.changes import Changes
 from gateway.cluster.storage.sites.changes.records import RECEIVED
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.lines import SiteConnections, SiteRoute, site_name
 from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.commands import Put, Transaction
 from gateway.features.demo.ports import free_port
-from tests.certificates import Authority
 from tests.cluster.storage.sites.wan_link import WanLink
 from tests.cluster.storage.store_engine import StoreEngine
+from tests.support.certificates import Authority
 from tests.system.waiting import LOOPBACK, Background
 
 KEYS: Final = 10_000

@@ -14,8 +14,8 @@ import msgspec
 from bench.rows import Figures
 from gateway.cluster.storage.entries import DETAILS, Details, Manifest
 from gateway.cluster.storage.generated import storage_service_pb2 as schema
-from gateway.cluster.storage.index import EntryIndex
-from gateway.cluster.storage.queries import Query
+from gateway.cluster.storage.search.index import EntryIndex
+from gateway.cluster.storage.search.queries import Query
 from gateway.cluster.wire.changes import Item
 
 COUNT: Final = 100_000  # pictures, one per second

@@ -21,7 +21,7 @@ import msgspec
 
 from bench.checker import Counters
 from bench.formula import Mode
-from tests.peers import PEERS, Broker
+from tests.support.peers import PEERS, Broker
 
 ROOT = Path(__file__).resolve().parent.parent
 READY_S = 60.0

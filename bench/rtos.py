@@ -28,18 +28,21 @@ from firmware_bridge.simulation.board import SimulatedBoard
 from firmware_bridge.simulation.firmware import Firmware, PointPlan
 from firmware_bridge.wire.message import READ, Message, write_message
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run as run_loop
-from gateway.aio.udp import UdpOpener
+from gateway.aio.host.loop import run as run_loop
+from gateway.aio.transport.udp import UdpOpener
 from gateway.features.demo.ports import free_port
 from tests.firmware_bridge.emulated_board import agent_size, missed_deadlines
-from tests.peers import LOOPBACK, PEERS
+from tests.support.peers import LOOPBACK, PEERS
 
 REQUESTS: Final = 1000
 REPETITIONS: Final = 5  # the fastest repetition is reported
 IMAGE_BYTES: Final = 200_000
 POINTS: Final = 100
 CHANGED: Final = 5
-LOADED: Final = "gateway.runtime.runtime", "gateway.aio.udp"  # modules that are loaded even without boards
+LOADED: Final = (
+    "gateway.runtime.runtime",
+    "gateway.aio.transport.udp",
+)  # modules that are loaded even without boards
 _RSS: Final = """
 import sys, importlib
 def kb():

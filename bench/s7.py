@@ -19,7 +19,7 @@ from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.core.ports import Sink
 from gateway.pipeline.plan.kinds import kinds
-from tests.client.recording_sink import FakeReceipt, RecordingSink
+from tests.kit.recording_sink import FakeReceipt, RecordingSink
 
 PEER: Final = ROOT / "tests/drivers/s7/peer"
 PDU_SIZES: Final = (240, 480, 960)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.rows import Figures, Plan
-from gateway.core.replica import State
+from gateway.core.crdt.replica import State
 from gateway.features.shadows.messages import encode_update
 from gateway.features.shadows.other_side import PeerSync, SavedSide
 

@@ -14,7 +14,6 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from gateway.aio.clock import SystemClock
-from gateway.client.simulate.site import SimulatedSite
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.config.site import Site
@@ -22,6 +21,7 @@ from gateway.core.clock import TrustedClock
 from gateway.core.point import Value
 from gateway.features.demo.whole_plant.run import IMAGE_EVERY_NS, MESSAGE_EVERY_NS, STEP_NS
 from gateway.features.demo.whole_plant.simulators import simulators_of
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 
 WITHOUT_PEER = frozenset({"uplink", "folder", "dicomweb", "memory"})

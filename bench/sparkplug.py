@@ -11,14 +11,14 @@ from typing import Any, Final
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 from bench.rows import Figures, Plan
-from gateway.client.sparkplug.wire.columns import BirthRow
-from gateway.client.sparkplug.wire.node import EdgeNode
-from gateway.client.sparkplug.wire.payload import SCHEMA, Payload
-from gateway.client.sparkplug.wire.protobuf import Kind
-from gateway.client.sparkplug.wire.topics import Address
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD
+from gateway.kit.sparkplug.wire.columns import BirthRow
+from gateway.kit.sparkplug.wire.node import EdgeNode
+from gateway.kit.sparkplug.wire.payload import SCHEMA, Payload
+from gateway.kit.sparkplug.wire.protobuf import Kind
+from gateway.kit.sparkplug.wire.topics import Address
 
 METRICS: Final = 100
 ROUNDS: Final = 5  # the best round is reported, because other processes share the CPU caches

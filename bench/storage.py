@@ -19,7 +19,7 @@ from edge_gateway import AsyncClient
 
 from bench.rig import ROOT
 from bench.rows import Figures, Plan
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Metadata, Storage
@@ -36,7 +36,7 @@ _READ_MANY: Final = messages.ReadManyRequest(
 _BARE: Final = """
 import asyncio, sys
 import grpc
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 
 answer = bytes.fromhex(sys.argv[1])
 

@@ -26,7 +26,7 @@ import msgspec
 from bench.cluster import EtcdCluster, find_etcd_program
 from bench.etcd import decode_fields, encode_varint
 from bench.rig import RigError, Usage, usage_of
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.members import Members

@@ -18,7 +18,7 @@ from bench.rows import Figures, Plan
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
-from gateway.pipeline.flow.report import Reporter
+from gateway.pipeline.flow.reporting.report import Reporter
 from gateway.pipeline.flow.uplink import Route
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds

@@ -16,9 +16,9 @@ import msgspec
 
 from bench.rows import Figures, Plan
 from bench.sites import SiteSpec
+from gateway.core.aggregates.time_spans import Every
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.core.time_spans import Every
 from gateway.pipeline.windows.engine import TimeWindows
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan, WindowTag
 

@@ -9,7 +9,7 @@ from driver_conformance.adapter import LEVEL, NEIGHBOUR, SETPOINT, Adapter
 from driver_conformance.expectations import expect_initial_values, require
 from driver_conformance.site import POLL_S, Site, running_site
 from gateway.core.command import Outcome
-from gateway.core.duty import Duty
+from gateway.core.pair.duty import Duty
 
 _SETTLE_S: Final = 5
 _TRANSIT_S: Final = 0.1

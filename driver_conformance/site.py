@@ -18,8 +18,8 @@ from drivers.opcua.one_shot_client import Login, connect, open_session
 from drivers.opcua.wire.values import NodeId
 from gateway.config.load import load
 from gateway.core.command import Outcome
-from gateway.core.duty import Duty, OutputGate
 from gateway.core.formatting import rfc3339
+from gateway.core.pair.duty import Duty, OutputGate
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.views.interventions import OverrideAction, OverrideRequest
 from gateway.runtime.runtime import Gateway

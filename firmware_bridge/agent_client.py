@@ -33,9 +33,9 @@ from firmware_bridge.interface import (
 )
 from firmware_bridge.wire.cbor import Value
 from firmware_bridge.wire.errors import ACCESS_DENIED, BUSY, SESSION_OVER
+from gateway.core.encoding.float32 import shortest_floats
 from gateway.core.errors import GatewayError, RemoteProtocolError
-from gateway.core.float32 import shortest_floats
-from gateway.core.transfer_time import check_progress
+from gateway.core.timing.transfer_time import check_progress
 
 GROUP: Final = 100  # default SMP group id; the firmware may use another
 NAME: Final = "edge-gateway"  # the name of the SMP group

@@ -10,11 +10,11 @@ from typing import Final
 from firmware_bridge.wire.cbor import Value
 from firmware_bridge.wire.errors import BUSY, NO_MEMORY, NOT_SUPPORTED, TIMED_OUT, TOO_LONG, UNKNOWN_ERROR
 from firmware_bridge.wire.session import Request, SmpSession
-from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
+from gateway.aio.tasks.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
-from gateway.core.wire_counts import WireCounts
+from gateway.core.health.wire_counts import WireCounts
 
 BUFFER_BYTES: Final = 256  # default for a board that does not report its buffer size
 _TOO_LATE: Final = "the request timed out before it could be sent to the board"

@@ -15,7 +15,7 @@ from firmware_bridge.standard import longest_message
 from firmware_bridge.wire.cbor import Value, encode
 from firmware_bridge.wire.message import HEADER
 from gateway.core.errors import GatewayError, RemoteProtocolError
-from gateway.core.transfer_time import check_progress
+from gateway.core.timing.transfer_time import check_progress
 
 IMAGES: Final = 1  # SMP group id
 _LENGTH_BYTES: Final = 2  # extra bytes that the length of a byte string may need

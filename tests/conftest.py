@@ -12,16 +12,16 @@ from types import SimpleNamespace
 import pytest
 from hypothesis import HealthCheck, settings
 
-from gateway.aio.backports import patch_asyncio
-from gateway.aio.heap import YOUNG_MAX
+from gateway.aio.host.backports import patch_asyncio
+from gateway.aio.host.heap import YOUNG_MAX
 from gateway.features.demo import ports
-from tests.search_path import prefer_system_programs
+from tests.support.search_path import prefer_system_programs
 
 prefer_system_programs()
 pytest_plugins = [
     "tests.harness.tiers",  # first: the others import it
-    "tests.fuzz",
-    "tests.planted_patients",
+    "tests.support.fuzz",
+    "tests.support.planted_patients",
     "tests.harness.connections",
     "tests.harness.hangs",
     "tests.harness.own_process",

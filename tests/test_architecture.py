@@ -13,7 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.source_files import ROOT, files_with, module_name, project_files, python_files, text_of, tree_of
+from tests.support.source_files import (
+    ROOT,
+    files_with,
+    module_name,
+    project_files,
+    python_files,
+    text_of,
+    tree_of,
+)
 
 RUNTIME = ("gateway", "drivers", "firmware_bridge")
 
@@ -34,7 +42,7 @@ NEVER_IMPORTED_BY_PURE = NEVER_LOADED_BY_PURE | frozenset(
 )
 NEVER_CALLED_BY_PURE = frozenset({"open", "print", "input", "breakpoint", "exec", "eval", "__import__"})
 # It evaluates only a syntax tree whose nodes have all been validated: see docs/development/translation.md
-MAY_CALL = {"gateway/pipeline/translate/expression.py": frozenset({"eval"})}
+MAY_CALL = {"gateway/pipeline/translate/expressions/expression.py": frozenset({"eval"})}
 MAY_IMPORT = {
     "drivers/opcua/wire/values.py": frozenset({"uuid"}),  # for the UUID class
     "gateway/core/document_transport.py": frozenset({"pathlib"}),  # for an annotation
@@ -317,7 +325,7 @@ IMPORTS_HTTP_LIBRARY = re.compile(
     r"^\s*(?:(?:import|from) (?:h11|http\.client|http\.server|urllib\.request)\b"
     r"|from http import .*\b(?:client|server)\b|from urllib import .*\brequest\b)"
 )
-EXTENDS_UVICORN = {"gateway.api.lingering_http", "gateway.api.web_connection"}
+EXTENDS_UVICORN = {"gateway.api.web.lingering_http", "gateway.api.web.web_connection"}
 
 
 def test_only_the_shared_modules_import_an_http_library() -> None:
@@ -362,13 +370,13 @@ def test_imports_of_test_modules_are_detected(source: str, is_found: bool) -> No
 
 
 def test_every_test_that_needs_a_peer_is_marked() -> None:
-    """Without the marker, CI does not count a test that calls `require` or `mosquitto` from `tests.peers`."""
+    """Without the marker, CI does not count a test that calls `require` or `mosquitto`."""
     violations = []
     for path in files_with(["peers"], python_files("tests")):
         if not path.name.startswith("test_") or "pytest.mark.interop" in (text_of(path) or ""):
             continue
         names = [name for _line, name in imports_of(path)]
-        uses = {"tests.peers.require", "tests.peers.mosquitto"} & set(names)
+        uses = {"tests.support.peers.require", "tests.support.peers.mosquitto"} & set(names)
         if uses:
             violations.append(f"{at(path, 1)} uses {', '.join(sorted(uses))} and marks no test as interop")
     assert not violations, "\n".join(violations)

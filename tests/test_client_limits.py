@@ -15,28 +15,28 @@ from drivers.fhir.rest import client as fhir_client
 from drivers.fhir.rest.address import read_address
 from drivers.hl7.client import MllpClient
 from drivers.s7.iso import IsoConnection
-from gateway.aio import exchange
 from gateway.aio.clock import SystemClock
-from gateway.aio.exchange import ResponseTooLargeError
 from gateway.aio.http.client_session import ClientSession
 from gateway.aio.tls import TlsFiles, verifying_context
-from gateway.api.management import openid
+from gateway.aio.transport import exchange
+from gateway.aio.transport.exchange import ResponseTooLargeError
+from gateway.api.management.auth import openid
 from gateway.api.management.wire import S3Settings
-from gateway.client import http_client
 from gateway.cluster.storage.objects import s3_bucket
 from gateway.cluster.storage.sites.wire import frames
-from gateway.config.console import ConsoleOpenId
+from gateway.config.keys.console import ConsoleOpenId
 from gateway.config.values import HostPort
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
-from gateway.fleet.agent import web
-from gateway.fleet.agent.web import HEADER_BYTES_MAX, StallLimits, WebClient
+from gateway.fleet.agent.transport import web
+from gateway.fleet.agent.transport.web import HEADER_BYTES_MAX, StallLimits, WebClient
 from gateway.fleet.errors import SourceUnavailableError, UpdateRejectedError
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing import connection as pairing
+from gateway.kit.http import http_client
 from gateway.terminal.gateway_client import GatewayClient
-from tests.declared_limits import reaches
-from tests.misbehaving_server import endless, serving
-from tests.timeouts import scaled_timeout, within
+from tests.support.declared_limits import reaches
+from tests.support.misbehaving_server import endless, serving
+from tests.support.timeouts import scaled_timeout, within
 
 OK = b"HTTP/1.1 200 OK\r\n"
 TRICKLE = endless(OK + b"\r\n", b" ", pause_s=0.05)
@@ -74,7 +74,9 @@ def test_fhir_releases_an_unfinished_response_with_the_connection() -> None:
     assert not session._body
 
 
-@reaches("gateway.client.http_client.OAUTH_TIMEOUT_S", "gateway.client.http_client.OAUTH_RESPONSE_BYTES_MAX")
+@reaches(
+    "gateway.kit.http.http_client.OAUTH_TIMEOUT_S", "gateway.kit.http.http_client.OAUTH_RESPONSE_BYTES_MAX"
+)
 def test_oauth_requests_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     async def request(port: int) -> None:
         address = read_address(f"http://127.0.0.1:{port}/token")
@@ -145,7 +147,7 @@ def test_pairing_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
                 connection.getresponse().read()
 
 
-@reaches("gateway.fleet.agent.web.StallLimits.silent_s")
+@reaches("gateway.fleet.agent.transport.web.StallLimits.silent_s")
 def test_download_below_the_minimum_rate_is_aborted() -> None:
     with serving(TRICKLE) as port:
         client = WebClient(f"http://127.0.0.1:{port}", stall_limits=StallLimits(silent_s=SHORT_S))
@@ -167,10 +169,10 @@ def test_download_does_not_time_out_on_local_delays(monkeypatch: pytest.MonkeyPa
             client.download("file", lambda *_: delays_s.append(2000), offset=0, bytes_max=50_000)
 
 
-@reaches("gateway.fleet.agent.web.HEADER_BYTES_MAX")
+@reaches("gateway.fleet.agent.transport.web.HEADER_BYTES_MAX")
 def test_libcurl_download_aborts_on_endless_headers() -> None:
     pytest.importorskip("pycurl")
-    from gateway.fleet.agent.curl import CurlClient  # pycurl is optional
+    from gateway.fleet.agent.transport.curl import CurlClient  # pycurl is optional
 
     with serving(endless(OK, b"Field: " + b"x" * 1000 + b"\r\n")) as port:
         client = CurlClient(f"http://127.0.0.1:{port}", authority=None, proxy=None)
@@ -200,7 +202,7 @@ def test_s3_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
                 s3_bucket.S3Bucket(settings, SystemClock()).get("name")
 
 
-@reaches("gateway.api.management.openid.TIMEOUT_S")
+@reaches("gateway.api.management.auth.openid.TIMEOUT_S")
 def test_a_trickling_openid_provider_fails_the_login(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(openid, "TIMEOUT_S", SHORT_S)
     with serving(TRICKLE) as port:

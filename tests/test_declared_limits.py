@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.declared_limits import (
+from tests.support.declared_limits import (
     PACKAGES,
     ROOT,
     Declaration,
@@ -16,7 +16,7 @@ from tests.declared_limits import (
     parse,
     with_unit,
 )
-from tests.limits import LIMITS_PAGE, with_declared_limits
+from tests.support.limits import LIMITS_PAGE, with_declared_limits
 
 SOURCE = """
 # Limit (HL7): Segments
@@ -46,7 +46,7 @@ def test_every_limit_that_a_test_names_is_declared() -> None:
 def test_the_manual_has_the_current_table() -> None:
     text = LIMITS_PAGE.read_text()
     assert text.count("<!-- limits -->\n") == 1
-    assert text == with_declared_limits(text), "run `python -m tests.limits`"
+    assert text == with_declared_limits(text), "run `python -m tests.support.limits`"
 
 
 def test_no_client_bypasses_the_deadline() -> None:

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.source_files import sources
+from tests.support.source_files import sources
 
 SIMULATED = re.compile(
     r"gateway/(runtime|pipeline|change|client|uplink|features/(alarms|records))/|gateway/api/http"
@@ -23,11 +23,11 @@ DIRECT_WAYS = {
         "gateway/pipeline/journal/columnar/worker.py",  # the child process of a real machine
     ),
     r"Random\(\)|\brandom\.[a-z]+\(|urandom|random_salt|\bsecrets\.(token|rand)|uuid4": (
-        "gateway/client/mqtt/listen.py",  # only for commands and browsing
+        "gateway/kit/mqtt/listen.py",  # only for commands and browsing
         "gateway/uplink/postgres/compiled.py",  # identifies the process to a database, which is not simulated
     ),
     r"socket\.(socket|create_connection|getaddrinfo)\(": (
-        "drivers/opcua/host_names.py",  # lists the network interfaces
+        "drivers/opcua/security/host_names.py",  # lists the network interfaces
         "gateway/change/probes.py",  # blocks a thread, and is not simulated
         "gateway/runtime/systemd.py",  # only under systemd
     ),

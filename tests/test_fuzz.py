@@ -41,7 +41,7 @@ def test_no_property():
 def pytest_with(folder: Path, *options: str) -> subprocess.CompletedProcess[str]:
     (folder / "test_some.py").write_text(PROPERTIES)
     return subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "-p", "tests.fuzz", *options, "--rootdir", str(folder),
+        [sys.executable, "-m", "pytest", "-q", "-p", "tests.support.fuzz", *options, "--rootdir", str(folder),
          "--hypothesis-show-statistics", str(folder)],
         capture_output=True, text=True, check=False, cwd=ROOT,
     )  # fmt: skip

@@ -112,7 +112,7 @@ def test_no_string_hides_the_import_of_a_feature(graph: grimp.ImportGraph) -> No
 
 def test_core_imports_config_only_for_the_type_checker(graph: grimp.ImportGraph) -> None:
     violations = []
-    for edge in graph.find_matching_direct_imports("gateway.core.* -> gateway.config.*"):
+    for edge in graph.find_matching_direct_imports("gateway.core.** -> gateway.config.**"):
         path = ROOT / f"{edge['importer'].replace('.', '/')}.py"
         guarded = [
             range(node.lineno, node.body[-1].end_lineno + 1)

@@ -9,18 +9,18 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.limits import DOCUMENT, TABLE, bounds, with_tables
-from tests.source_files import files_with, module_name, python_files, tree_of
+from tests.support.limits import DOCUMENT, TABLE, bounds, with_tables
+from tests.support.source_files import files_with, module_name, python_files, tree_of
 
 CONTAINERS = {"deque", "OrderedDict", "Queue", "LifoQueue", "PriorityQueue", "SimpleQueue"}
 EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.features.redundancy.commands.receipts.Receipts._dropped": "OVERDUE_MAX; counted as dropped",
     "gateway.features.redundancy.backlog.outbox.PairOutbox._selected": "SELECTED_VALUES_MAX, with a warning",
     "drivers.text.driver.TextDriver._held": "HELD_MAX; further lines are counted and reported",
-    "gateway.pipeline.flow.scan_rows.RowReporter._parts": "the parts of one scan, at most one for each tag",
+    "gateway.pipeline.flow.scans.scan_rows.RowReporter._parts": "the parts of one scan, at most one per tag",
     "gateway.pipeline.delivery.served.relay.Relay._files": "names of files, whose records count as set aside",
     "gateway.pipeline.delivery.served.relay.Relay._ready": "the records of one such file",
-    "gateway.client.mqtt.subscriptions.Subscriptions._unsent": "the configured and the removed filters",
+    "gateway.kit.mqtt.subscriptions.Subscriptions._unsent": "the configured and the removed filters",
     "drivers.bacnet.tools.simulated_device.SimulatedDevice.writes": "a simulator's ring buffer",
     "drivers.bacnet.subscribed_values.SubscribedValues.waiting": "WAITING_MAX, a level of the driver",
     "drivers.bacnet.subscriptions.Subscriptions._probes": "a fixed rotation of the configured tags",
@@ -33,18 +33,18 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.disk.writer.Writer._due": "callbacks of these groups",
     "gateway.disk.writer.Writer._deletions": "at most one entry per journal segment",
     "gateway.disk.writer.Writer._jobs": "one for each new segment",
-    "gateway.pipeline.journal.query_cache.QueryCache._last_values": "LAST_VALUES_CACHE_MAX, a cache",
-    "gateway.pipeline.journal.query_cache.QueryCaches._caches": "CACHED_QUERIES_MAX, a cache",
-    "gateway.pipeline.journal.historian.Historian._corrected_indexes": "a cache, see DECODED_MAX",
+    "gateway.pipeline.journal.queries.query_cache.QueryCache._last_values": "LAST_VALUES_CACHE_MAX, a cache",
+    "gateway.pipeline.journal.queries.query_cache.QueryCaches._caches": "CACHED_QUERIES_MAX, a cache",
+    "gateway.pipeline.journal.queries.historian.Historian._corrected_indexes": "a cache, see DECODED_MAX",
     "gateway.cluster.condition.Conditions._committed": "4, its maxlen",
-    "gateway.api.browse.session.BrowseSession._requests": "_WAITING_MAX, then the caller gets 429",
+    "gateway.api.management.browse.session.BrowseSession._requests": "_WAITING_MAX, then the caller gets 429",
     "drivers.opcua.history.past_events.EventRecorder._waiting": "WAITING_MAX, then the oldest are written",
     "gateway.pipeline.windows.late.LateGroup._spans": "spans younger than `late`: LATE_SPANS_MAX",
     "gateway.pipeline.windows.engine.TimeWindows._ready": "one for each group",
     "gateway.pipeline.windows.engine.TimeWindows._completed": "spans that ended during a restart, each once",
     "gateway.pipeline.windows.engine.TimeWindows._backfill_queue": "groups whose first values may be missing",
     "gateway.pipeline.windows.backfill.WindowBackfill._waiting": "at most one entry per source",
-    "gateway.core.rates.Rates._samples": "a ring buffer of per-second samples: no data is lost",
+    "gateway.core.health.rates.Rates._samples": "a ring buffer of per-second samples: no data is lost",
     "gateway.pipeline.status.status._Notices.last": "a ring buffer of recent log records",
     "gateway.uplink.mqtt.record_sender.RecordSender._blocks": "the messages of one record",
     "drivers.can.canopen.node.Node._echoes": "ECHOES, the oldest are discarded",
@@ -68,10 +68,10 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
         "a ring buffer of one day, for display"
     ),
     "gateway.uplink.congestion_window.CongestionWindow._probes": "PROBES_MAX round trips",
-    "gateway.client.mqtt.wire.incoming._Lane.order": "bounded by our Receive Maximum",
-    "gateway.client.mqtt.wire.outgoing.Outgoing.waiting": "a subset of the messages in flight",
-    "gateway.client.mqtt.wire.outgoing.Outgoing.refusals": "messages in flight, emptied by the uplink",
-    "gateway.client.mqtt.wire.session.ClientSession.refusals": "the same queue",
+    "gateway.kit.mqtt.wire.incoming._Lane.order": "bounded by our Receive Maximum",
+    "gateway.kit.mqtt.wire.outgoing.Outgoing.waiting": "a subset of the messages in flight",
+    "gateway.kit.mqtt.wire.outgoing.Outgoing.refusals": "messages in flight, emptied by the uplink",
+    "gateway.kit.mqtt.wire.session.ClientSession.refusals": "the same queue",
     "gateway.features.records.message_recorder.MessageRecorder._waiting": (
         "WAITING_MAX, then the oldest is stored and counted as incomplete"
     ),
@@ -81,16 +81,16 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.features.documents.transfer_audit.AuditTrail._waiting": (
         "WAITING_MAX, then further records are only counted"
     ),
-    "gateway.features.documents.queue.DocumentQueue._times": "TIMES_MAX, one a minute",
+    "gateway.features.documents.storage.queue.DocumentQueue._times": "TIMES_MAX, one a minute",
     "gateway.core.frames.FrameLog._ring": "a ring buffer, filled only while a user is watching",
-    "gateway.client.commands.CommandExecutor._selections": "SELECTIONS_MAX, a Bound of each driver",
-    "gateway.client.commit_acknowledger.CommitAcknowledger._pending": (
+    "gateway.kit.writes.commands.CommandExecutor._selections": "SELECTIONS_MAX, a Bound of each driver",
+    "gateway.kit.commit_acknowledger.CommitAcknowledger._pending": (
         "limited by how much a device sends without acknowledgement"
     ),
-    "gateway.client.backpressure_buffer.HeldBack._items": "the `most` argument, a Bound of each driver",
+    "gateway.kit.backpressure_buffer.HeldBack._items": "the `most` argument, a Bound of each driver",
     "drivers.modbus.wire.line_server_session.LineServerSession._slots": "QUEUED_MAX for a connection",
     "drivers.can.wire.j1939.sending.Sender._waiting": "WAITING_MAX command messages",
-    "drivers.iec104.event_encoder.EventEncoder._ready": "the unacknowledged events of one session",
+    "drivers.iec104.serving.event_encoder.EventEncoder._ready": "the unacknowledged events of one session",
     "drivers.iec104.wire.window.SendWindow.waiting": "queue_max",
     "drivers.iec104.wire.window.SendWindow.in_flight": "the protocol parameter k",
     "drivers.iec104.wire.window.ReceiveWindow._arrivals": "UNACKNOWLEDGED_MAX",
@@ -102,7 +102,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "drivers.opcua.subscriptions.subscriptions.Subscriptions._resending": (
         "at most one entry per subscription"
     ),
-    "gateway.api.management.recent_values.RecentValues._rows": (
+    "gateway.api.management.tags.recent_values.RecentValues._rows": (
         "SAMPLES, a ring buffer of the last few minutes"
     ),
     "gateway.api.management.jobs.Job.lines": "LINES_MAX in job.py, a tool's most recent output",
@@ -116,7 +116,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "drivers.iec104.one_shot_client.OneShotClient._received": (
         "RECEIVED_MAX, then the tool closes the connection"
     ),
-    "gateway.cluster.store.Store._changes": "a ring buffer for watchers, which are notified of gaps",
+    "gateway.cluster.state.store.Store._changes": "a ring buffer for watchers, which are notified of gaps",
     "gateway.cluster.wire.sessions.BaseSession._out": "one frame for each of a few responses",
     "gateway.cluster.storage.engines.nats_log.Subscription._messages": (
         "flow control: the server waits for `_acknowledge_flow_control`"
@@ -217,7 +217,7 @@ def test_metric_names_are_well_formed_and_unique() -> None:
 def test_documented_tables_match_the_code() -> None:
     text = DOCUMENT.read_text()
     assert TABLE.findall(text) == ["metrics", "limits"]
-    assert text == with_tables(text), "run `python -m tests.limits`"
+    assert text == with_tables(text), "run `python -m tests.support.limits`"
 
 
 def test_every_other_metric_is_documented() -> None:

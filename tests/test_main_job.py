@@ -9,10 +9,10 @@ from pymodbus.client import ModbusTcpClient
 from gateway.features.demo import broker as brokers
 from gateway.features.demo.ports import free_port
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
+from tests.support.timeouts import scaled_timeout
 from tests.system.listeners import PahoListener
 from tests.system.plant import ANSWERS_WITHIN
 from tests.system.process import Gateway, no_tracebacks
-from tests.timeouts import scaled_timeout
 
 
 def site(*, device_port: int, broker_port: int) -> dict:

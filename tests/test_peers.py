@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from gateway.features.demo.ports import free_port
-from tests import peers
-from tests.peers import PEERS, Peer, Source, mosquitto, require
-from tests.timeouts import scaled_timeout
+from tests.support import peers
+from tests.support.peers import PEERS, Peer, Source, mosquitto, require
+from tests.support.timeouts import scaled_timeout
 
 
 def connack(port: int) -> bytes:

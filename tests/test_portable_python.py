@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.aio.children import python_command, spawn_detached
+from gateway.aio.host.children import python_command, spawn_detached
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.memory_file import create_memory_file
 

@@ -12,7 +12,7 @@ from gateway.cli.main import cli
 from gateway.config.load import check
 from gateway.core.batch import Batch
 from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.costs import link_costs
+from gateway.pipeline.plan.estimates.costs import link_costs
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.rules import RuleCompiler, stream_name
 

@@ -6,22 +6,22 @@ import re
 
 import pytest
 
-from tests.source_files import sources
+from tests.support.source_files import sources
 
 LAUNCHER = "gateway/fleet/releases/launcher.py"  # runs without the package, so it imports none of it
 
 # A pattern, and the files that may match it. The first is the shared module; the others give their reason.
 MECHANISMS = {
     r"sys\.executable": (
-        "gateway/aio/children.py",
+        "gateway/aio/host/children.py",
         "gateway/cli/run.py",  # re-executes the command line that started it
         "gateway/cli/support.py",  # prints the path
-        "gateway/config/installing.py",  # prints the path
+        "gateway/config/plugins/installing.py",  # prints the path
         "gateway/features/backup/machine.py",  # checks that the gateway's user may run it
         "gateway/fleet/installer/machine.py",  # chooses among the interpreters of the releases
     ),
     r"create_subprocess_": (
-        "gateway/aio/children.py",
+        "gateway/aio/host/children.py",
         "drivers/dicom/host.py",  # the child outlives the call that starts it
         "gateway/api/management/jobs.py",  # a request kills the child's whole process group
     ),
@@ -37,10 +37,10 @@ MECHANISMS = {
         "gateway/pipeline/delivery/served/set_aside.py",  # stores it
     ),
     # portable builds of Python lack these three
-    r"os\.posix_spawn": ("gateway/aio/children.py",),
+    r"os\.posix_spawn": ("gateway/aio/host/children.py",),
     r"memfd_create": ("gateway/disk/memory_file.py",),
     r"os\.RWF_": ("gateway/disk/filesystem.py",),
-    r"signal\.SIGTERM\b.*\n.*add_signal_handler": ("gateway/aio/process.py",),
+    r"signal\.SIGTERM\b.*\n.*add_signal_handler": ("gateway/aio/host/process.py",),
     r"[}*]\.jsonl\"": ("gateway/disk/audit/series.py", "gateway/disk/audit/reading.py"),
 }
 
@@ -53,7 +53,7 @@ def test_only_the_shared_module_implements_the_mechanism(pattern: str) -> None:
 
 
 def test_no_encoder_dates_a_value_with_the_uncorrected_time_of_arrival() -> None:
-    encoders = ("drivers/", "gateway/uplink/", "gateway/client/", "gateway/pipeline/translate/")
+    encoders = ("drivers/", "gateway/uplink/", "gateway/kit/", "gateway/pipeline/translate/")
     uses = {
         name: count
         for name, text in sources().items()
@@ -61,7 +61,7 @@ def test_no_encoder_dates_a_value_with_the_uncorrected_time_of_arrival() -> None
     }
     assert uses == {
         "drivers/sparkplug/tags.py": 1,  # sets the time of arrival
-        "gateway/client/simulate/stations.py": 2,  # a simulated device
+        "gateway/kit/simulate/stations.py": 2,  # a simulated device
         "gateway/pipeline/translate/fields.py": 2,  # the field `received`
         "gateway/uplink/postgres/stamps.py": 1,  # finds a row that was written before the correction
         "gateway/uplink/postgres/wide_rows.py": 1,  # a key that must not change with the correction

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.source_files import ROOT
+from tests.support.source_files import ROOT
 
 X86_PACKAGES = {"libc6-i386", "lib32gcc-s1"}
 

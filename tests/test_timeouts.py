@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests import timeouts as module
-from tests.timeouts import Deadline, scaled_timeout, slowness
+from tests.support import timeouts as module
+from tests.support.timeouts import Deadline, scaled_timeout, slowness
 
 
 class Machine:

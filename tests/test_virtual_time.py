@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import (
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import (
     START_NS,
     Deadlock,
     Outside,

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from drivers.bacnet.link_plan import LinkPlan
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkDriver
-from gateway.core.line_load import LineDemand
+from gateway.core.health.line_load import LineDemand
 from gateway.core.ports import Sink
 
 

@@ -10,9 +10,9 @@ from drivers.bacnet.models import BacnetDevice, BacnetLink, BacnetTag
 from drivers.bacnet.network import Network
 from drivers.bacnet.remote import make_network
 from drivers.bacnet.values import Sample
-from gateway.client.browsing import select
 from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import GatewayError
+from gateway.kit.browsing import select
 
 _OBJECTS_PER_STEP: Final = 12
 _LOADING_NS: Final = 2 * 10**9  # time in each call for describing further objects

@@ -8,7 +8,7 @@ from typing import Final, cast
 from drivers.bacnet.address import parse_address
 from drivers.bacnet.explain import read_steps, write_request
 from drivers.bacnet.link_plan import LinkPlan
-from gateway.config.maps import RawData, Reading
+from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 

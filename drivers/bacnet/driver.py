@@ -23,20 +23,20 @@ from drivers.bacnet.values import Sample
 from drivers.bacnet.wire.frames import Address
 from drivers.bacnet.wire.services import IAm, Notification
 from drivers.bacnet.writing import Writer
-from gateway.client.commands import CommandExecutor, command_bounds
-from gateway.client.connection import ClientConnection
-from gateway.client.device_health import DeviceHealth
-from gateway.client.ignored_input import IgnoredInput
-from gateway.client.line_queue import LineQueue
-from gateway.client.polling import Polling, Reading, Take
 from gateway.core import quality as q
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import LinkError
+from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-from gateway.core.wire_counts import WireCounts
+from gateway.kit.connection import ClientConnection
+from gateway.kit.device_health import DeviceHealth
+from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.line_queue import LineQueue
+from gateway.kit.polling import Polling, Reading, Take
+from gateway.kit.writes.commands import CommandExecutor, command_bounds
 
 COMMANDS, SELECTIONS = command_bounds("bacnet", "devices")
 COMMANDS_AT_ONCE: Final = 16

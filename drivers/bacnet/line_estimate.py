@@ -11,7 +11,7 @@ from drivers.bacnet.remote import APDU_BYTES_MAX
 from drivers.bacnet.routed_line import requests_at_once
 from drivers.bacnet.subscriptions import CHECK_NS, VERIFY_NS
 from gateway.core.clock import NS_PER_S
-from gateway.core.line_load import Line, LineDemand
+from gateway.core.health.line_load import Line, LineDemand
 from gateway.core.point import Layout
 
 _BAUD: Final = 38_400

@@ -9,14 +9,14 @@ from drivers.bacnet.address import PRESENT_VALUE
 from drivers.bacnet.models import BacnetDevice, BacnetLink, BacnetTag, BacnetWrite
 from drivers.bacnet.wire.names import Property
 from drivers.bacnet.wire.services import Reference
-from gateway.client.layouts import scan_layouts
-from gateway.client.link_keys import limits_of
-from gateway.config.device_tags import per_template
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
+from gateway.config.tags.device_tags import per_template
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.limit import Limit
 from gateway.core.point import Layout
+from gateway.kit.layouts import scan_layouts
+from gateway.kit.link_keys import limits_of
 
 
 class Item(NamedTuple):

@@ -21,11 +21,11 @@ from drivers.bacnet.address import (
 from gateway.config.form_hints import DATA_FORMAT, NETWORK, FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.models import Device, Link
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, Host, HostPort, fault
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
+from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
 
 PORT: Final = 47808  # ASHRAE 135, J.1.2

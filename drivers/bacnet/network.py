@@ -40,12 +40,12 @@ from drivers.bacnet.wire.services import (
 )
 from drivers.bacnet.wire.transactions import Outcome, Transaction, Transactions
 from drivers.bacnet.wire.values import INSTANCE_MAX, Value
-from gateway.aio.deadline_timer import DeadlineTimer
-from gateway.client.parse_error_log import NotUnderstood
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
 from gateway.core.frames import FrameLog
 from gateway.core.session import Address as SocketAddress
+from gateway.kit.parse_error_log import NotUnderstood
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")

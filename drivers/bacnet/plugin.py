@@ -11,11 +11,11 @@ from gateway.core.plugin import CaseCodec, DriverPlugin, ImportFormat
 if TYPE_CHECKING:
     import click
 
-    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
     from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
     from gateway.core.explain_steps import Explainer
+    from gateway.kit.simulate.site import SiteSimulator
 
 
 class BacnetPlugin(DriverPlugin):

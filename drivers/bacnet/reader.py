@@ -23,8 +23,8 @@ from drivers.bacnet.wire.services import PropertyError, Reference, Result
 from drivers.bacnet.wire.values import BitString
 from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.errors import RemoteProtocolError
-from gateway.core.float32 import shortest_singles
 
 MISSING_RETRY_NS: Final = 10 * NS_PER_S  # for a property that makes a whole request fail
 SILENT_RETRY_NS: Final = 30 * NS_PER_S  # for a property whose request gets no response

@@ -17,11 +17,11 @@ from drivers.bacnet.wire.names import ObjectType, Property
 from drivers.bacnet.wire.read_plan import ReadPlan
 from drivers.bacnet.wire.services import PropertyError, Reference, Result, SubscribeCov
 from drivers.bacnet.wire.values import INSTANCE_MAX, ObjectId, Value
-from gateway.client.line_queue import LineQueue
 from gateway.config.values import HostPort
 from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import LinkError, RemoteProtocolError
+from gateway.kit.line_queue import LineQueue
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")

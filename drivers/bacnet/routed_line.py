@@ -9,8 +9,8 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 from drivers.bacnet.wire.frames import Address
-from gateway.client.line_queue import URGENCY, LineQueue, Urgency
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.kit.line_queue import URGENCY, LineQueue, Urgency
 
 _FAST_AT_ONCE: Final = 16
 _HOLD_MIN_NS: Final = NS_PER_S // 2  # an MS/TP router waits up to 300 ms for a response (Treply_timeout)

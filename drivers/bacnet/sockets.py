@@ -13,7 +13,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from drivers.bacnet.wire.frames import PORT
-from gateway.aio.udp import DATAGRAM_BYTES_MAX
+from gateway.aio.transport.udp import DATAGRAM_BYTES_MAX
 from gateway.core.errors import LinkError
 from gateway.core.session import Address as SocketAddress
 

@@ -10,12 +10,12 @@ from drivers.bacnet.link_plan import Group
 from drivers.bacnet.reader import Reader
 from drivers.bacnet.remote import RemoteDevice
 from drivers.bacnet.values import Sample
-from gateway.client.event_batcher import COMM_LOST, EventBatcher
 from gateway.core import quality as q
 from gateway.core.batch import PART_NS, Batch, Cause
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.ports import Sink
+from gateway.kit.event_batcher import COMM_LOST, EventBatcher
 
 # Limit (BACnet): COV notifications of one device that wait while the storage accepts nothing.
 # Beyond: The oldest are discarded and counted in the link's status; the values are read again afterwards.

@@ -26,15 +26,15 @@ from drivers.bacnet.wire.frames import Address
 from drivers.bacnet.wire.names import Property
 from drivers.bacnet.wire.services import Notification, PropertyError, Reference, Result, SubscribeCov
 from drivers.bacnet.wire.values import BitString, ObjectId
-from gateway.aio.waiting import wait_at_most
-from gateway.client.device_health import DeviceHealth
-from gateway.client.event_batcher import COMM_LOST
-from gateway.client.lost_values import STORAGE_CHECK_NS
-from gateway.client.polling import CONTINUOUS_NS
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.core.ports import Sink
+from gateway.kit.device_health import DeviceHealth
+from gateway.kit.event_batcher import COMM_LOST
+from gateway.kit.lost_values import STORAGE_CHECK_NS
+from gateway.kit.polling import CONTINUOUS_NS
 
 CHECK_NS: Final = 5 * NS_PER_S  # how often the device is asked whether it is there, and when it started
 VERIFY_NS: Final = 30 * NS_PER_S  # how often all subscribed values are read

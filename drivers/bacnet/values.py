@@ -9,7 +9,7 @@ from drivers.bacnet.wire import values as wire
 from drivers.bacnet.wire.names import Reliability, name_of
 from drivers.bacnet.wire.services import PropertyError, Result
 from gateway.core import quality as q
-from gateway.core.float32 import SINGLE_OVER, as_singles, shortest_singles
+from gateway.core.encoding.float32 import SINGLE_OVER, as_singles, shortest_singles
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 

@@ -11,14 +11,14 @@ from drivers.bacnet.values import UNKNOWN_PROPERTY, to_value, to_wire
 from drivers.bacnet.wire.errors import Aborted, ErrorResponse, Rejected, ServiceError
 from drivers.bacnet.wire.names import Property
 from drivers.bacnet.wire.services import PropertyError, Reference, Result
-from gateway.client.commands import DeviceCommands
-from gateway.client.read_back import ReadBack
-from gateway.client.watches import Watches
-from gateway.client.write_outcome import Sending, WriteError, write_outcome
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.core.point import Layout, Value
+from gateway.kit.watches import Watches
+from gateway.kit.writes.commands import DeviceCommands
+from gateway.kit.writes.read_back import ReadBack
+from gateway.kit.writes.write_outcome import Sending, WriteError, write_outcome
 
 # Errors that do not say whether the value was stored: other, operational-problem, timeout, internal-error.
 _AMBIGUOUS: Final = frozenset({0, 25, 30, 131})

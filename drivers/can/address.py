@@ -9,7 +9,7 @@ from pydantic import PlainValidator, WithJsonSchema
 from drivers.can.canopen import address as canopen
 from drivers.can.j1939 import address as j1939
 from drivers.can.signals import address as signals
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault
 
 TagAddress: TypeAlias = signals.SignalAddress | j1939.Address | canopen.CanopenAddress

@@ -21,7 +21,7 @@ from drivers.can.signals.outgoing import declarations_of
 from drivers.can.signals.plan import MessagePlan
 from drivers.can.signals.send_checks import declaration_problems, first_command_problem
 from drivers.can.signals.tag_warnings import HasMessages, tag_warnings
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, Problem

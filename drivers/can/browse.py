@@ -29,11 +29,11 @@ from drivers.can.wire.j1939.identifier import split
 from drivers.can.wire.j1939.receiving import Message as LongMessage
 from drivers.can.wire.j1939.transport import PGNS as TRANSPORT_PGNS
 from drivers.can.wire.j1939.transport import Transport
-from gateway.client.browsing import select
 from gateway.core import quality as q
 from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import ValueType
+from gateway.kit.browsing import select
 
 OPEN_WAIT_S: Final = 0.3  # how long the first page waits for the bus to open and for frames
 STALE_CYCLES: Final = 3  # a value is stale after this many cycles of its message, plus `STALE_NS`

@@ -20,8 +20,8 @@ from drivers.can.dry_run import DryRun, source_address
 from drivers.can.signals.address import parse_identifier
 from drivers.can.wire.frame import EXTENDED, STANDARD_MASK
 from drivers.can.wire.j1939.identifier import GLOBAL
-from gateway.config.maps import RawData, Reading
-from gateway.config.scalars import format_value
+from gateway.config.mapfiles.maps import RawData, Reading
+from gateway.config.parsing.scalars import format_value
 from gateway.core.command import Outcome
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value

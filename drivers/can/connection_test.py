@@ -11,7 +11,7 @@ from drivers.can.bus.keys import SOCKETCAN
 from drivers.can.bus.opening import open_bus
 from drivers.can.models import CanLink
 from drivers.can.wire.frame import Frame
-from gateway.config.lines import canonical_port
+from gateway.config.keys.lines import canonical_port
 from gateway.config.site import Site
 from gateway.core.connection_test import Claim, ConnectionTest, Tester
 from gateway.core.formatting import format_count

@@ -23,16 +23,8 @@ from drivers.can.signals.sending import MessageSender, SendsMessages
 from drivers.can.transmitting import Transmitter
 from drivers.can.wire.frame import Frame
 from drivers.can.writable import Writable, writable_tags
-from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.link_report import link_report
-from gateway.client.backpressure_buffer import HeldBack
-from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
-from gateway.client.connection import ClientConnection
-from gateway.client.device_health import DeviceHealth, SharedLinkState
-from gateway.client.ignored_input import IgnoredInput
-from gateway.client.link_keys import backoff_of, limits_of
-from gateway.client.lost_values import LostValues
-from gateway.client.read_back import ReadBack
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.core.alarms import Fault, ReportedAlarms
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
@@ -41,9 +33,17 @@ from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameLog
+from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Value
 from gateway.core.ports import Sink
-from gateway.core.wire_counts import WireCounts
+from gateway.kit.backpressure_buffer import HeldBack
+from gateway.kit.connection import ClientConnection
+from gateway.kit.device_health import DeviceHealth, SharedLinkState
+from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.link_keys import backoff_of, limits_of
+from gateway.kit.lost_values import LostValues
+from gateway.kit.writes.commands import CommandExecutor, DeviceCommands, command_bounds
+from gateway.kit.writes.read_back import ReadBack
 
 _log: Final = logging.getLogger("drivers.can")
 COMMANDS, SELECTIONS = command_bounds("can", "devices")

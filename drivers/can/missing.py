@@ -15,8 +15,8 @@ import msgspec
 
 from drivers.can.page_interval import PageInterval
 from drivers.can.protocol import NEVER_NS, Readings
-from gateway.client.cycle_estimate import TICK_NS, CycleEstimate
 from gateway.core import quality as q
+from gateway.kit.cycle_estimate import TICK_NS, CycleEstimate
 
 LEARNED_STEP_NS: Final = 1_500_000_000  # minimum step for a cycle that is only learned or assumed
 STEPS_TO_STALE: Final = 2  # a step is 1.5 cycles, so values become stale after three cycles

@@ -15,18 +15,18 @@ from drivers.can.j1939.keys import J1939DeviceKeys, J1939LinkKeys, J1939TagKeys
 from drivers.can.signals.address import BitField, NamedSignal
 from drivers.can.signals.keys import SignalKeys, SignalTagKeys
 from gateway.config.form_hints import FormHints
-from gateway.config.installing import missing_library
+from gateway.config.keys.reconnect import Reconnect
+from gateway.config.keys.value_keys import ValueKeys
 from gateway.config.kinds import DriverModels
 from gateway.config.model import Name, defaults
 from gateway.config.models import Device, Link
-from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import choice, format_value
+from gateway.config.parsing.scalars import choice, format_value
+from gateway.config.plugins.installing import missing_library
 from gateway.config.tag import Tag, Write
-from gateway.config.value_keys import ValueKeys
 from gateway.config.values import Duration, Text, duration_text
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
 from gateway.core.native_type import Element, NativeType
+from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.client.cycle_estimate import TICK_NS
+from gateway.kit.cycle_estimate import TICK_NS
 
 ASSUMED_PAGES: Final = 32  # until the first gaps are measured
 _GAPS_MIN: Final = 2

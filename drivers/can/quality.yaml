@@ -51,7 +51,7 @@ canopen:
   heartbeat with consumer time, states, NMT commands: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_canopen_peers.py]}
   emergency messages as events and as alarms: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_can_faults.py]}
   vendor data sheets (EDS, DCF), and device maps generated from them: {status: done, proof: [tests/drivers/can/canopen/test_canopen_eds.py, tests/drivers/can/canopen/test_canopen_import.py]}
-  on-demand reads regardless of the scan period, including from an offline node: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/console/test_reading_now.py]}
+  on-demand reads regardless of the scan period, including from an offline node: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/console/operating/test_reading_now.py]}
   frames validated by Wireshark: {status: done, proof: [tests/drivers/can/canopen/test_canopen_frames.py]}
   periodic PDOs that stop, with and without heartbeats: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
   SDO block transfer: {status: todo, why: "device values are short, and nodes must also support segmented transfers"}
@@ -83,7 +83,7 @@ j1939:
 recordings:
   candump log, asc, blf and trc files, as saved by users and programs: {status: done, how: "reading and writing are both tested, also against python-can", proof: [tests/drivers/can/recording/test_recording.py]}
   the time zone of recordings: {status: done, proof: ["tests/drivers/can/recording/test_recording.py::test_local_times_need_the_zone_in_which_they_were_written"]}
-  a recording replayed through a bus and the gateway to the journal and MQTT: {status: done, proof: ["tests/system/test_can.py::test_a_tractor_gives_the_same_values_from_each_recording"]}
+  a recording replayed through a bus and the gateway to the journal and MQTT: {status: done, proof: ["tests/system/protocols/test_can.py::test_a_tractor_gives_the_same_values_from_each_recording"]}
   MDF4: {status: todo, why: "MDF4 readers need numpy; loggers that write MDF4 come with a converter to asc"}
 
 commands:
@@ -92,7 +92,7 @@ commands:
 
 tools:
   sniff, record, replay, convert, probe: {status: done, proof: [tests/drivers/can/tools/test_can_tools.py, tests/drivers/can/tools/test_traffic.py]}
-  a simulated engine and transmission: {status: done, proof: [tests/drivers/can/test_control_unit.py, "tests/system/test_can.py::test_set_point_reaches_engine_and_silent_engine_gets_bad_quality"]}
+  a simulated engine and transmission: {status: done, proof: [tests/drivers/can/test_control_unit.py, "tests/system/protocols/test_can.py::test_set_point_reaches_engine_and_silent_engine_gets_bad_quality"]}
   ten device maps: {status: done, how: "tested with their own test cases, not with real devices", proof: [tests/pipeline/maps/test_device_maps.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.

@@ -13,8 +13,6 @@ from typing import Any, Final
 
 from drivers.can.protocol import NEVER_NS
 from drivers.can.scan_times import Rows, ScanTimes
-from gateway.client.device_health import DeviceHealth
-from gateway.client.watches import Watches
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import Clock
@@ -22,6 +20,8 @@ from gateway.core.limit import Limit, apply_limit
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.ports import Sink
 from gateway.core.quality import Quality
+from gateway.kit.device_health import DeviceHealth
+from gateway.kit.watches import Watches
 
 UNKNOWN: Final[Quality] = q.BAD | q.NOT_YET_READ
 COMM_LOST: Final[Quality] = q.BAD | q.COMM_LOST

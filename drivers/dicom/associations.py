@@ -7,8 +7,8 @@ import socket
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.core.admission import ConnectionTable, Phase
-from gateway.core.components import ListenerLoad
+from gateway.core.health.admission import ConnectionTable, Phase
+from gateway.core.health.components import ListenerLoad
 
 IDLE_NS: Final = 500_000_000  # a modality sends its request immediately; no eviction before this time
 # longer for callers from the same host, so that a burst is properly rejected

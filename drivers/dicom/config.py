@@ -12,14 +12,14 @@ from drivers.dicom.wire.terms import PROCEDURE_STEP
 from drivers.dicom.worklist.attributes import KNOWN
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.form_hints import FormHints
-from gateway.config.installing import missing_library
+from gateway.config.keys.networks import Network, read_network
+from gateway.config.keys.tls_keys import TlsKeys
 from gateway.config.kinds import DocumentModels
 from gateway.config.model import Model
-from gateway.config.networks import Network, read_network
-from gateway.config.scalars import choice, format_value
-from gateway.config.tls_keys import TlsKeys
+from gateway.config.parsing.scalars import choice, format_value
+from gateway.config.plugins.installing import missing_library
 from gateway.config.values import Duration, Host, HostPort, fault
-from gateway.core.document_envelope import CALLED_AE, CALLING_AE, SENDER_ADDRESS
+from gateway.core.documents.document_envelope import CALLED_AE, CALLING_AE, SENDER_ADDRESS
 from gateway.core.errors import Problem
 
 PORT: Final = 11112  # registered with IANA; port 104 requires root

@@ -9,10 +9,10 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.children import python_command
-from gateway.core.document import DocumentTooLargeError, ShownPart
-from gateway.core.document_editing import Content
-from gateway.core.document_outline import OutlineNode
+from gateway.aio.host.children import python_command
+from gateway.core.documents.document import DocumentTooLargeError, ShownPart
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.document_outline import OutlineNode
 
 TIMEOUT_S: Final = 30
 

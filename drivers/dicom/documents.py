@@ -1,4 +1,4 @@
-"""The DICOM document type for the document routing engine. See `core/document.py`."""
+"""The DICOM document type for the document routing engine. See `core/documents/document.py`."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from drivers.dicom.wire.attributes import Attribute
 from drivers.dicom.wire.dataset import CHARACTER_SET, TRANSFER_SYNTAX, DataSet, UnreadableError, read
 from drivers.dicom.wire.parser import MAGIC, PREAMBLE_BYTES
 from drivers.dicom.wire.terms import PROCEDURE_STEP
-from gateway.core.document import ABSENT, Absent, Leaf, Select, ShownPart
-from gateway.core.document_editing import Content
-from gateway.core.document_outline import OutlineNode
-from gateway.core.document_values import PopulatedValue
+from gateway.core.documents.document import ABSENT, Absent, Leaf, Select, ShownPart
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.document_outline import OutlineNode
+from gateway.core.documents.document_values import PopulatedValue
 
 if TYPE_CHECKING:
     from drivers.dicom.editing.paths import Path
-    from gateway.core.document_editing import Draft, PathUse
-    from gateway.core.document_subjects import Subject
+    from gateway.core.documents.document_editing import Draft, PathUse
+    from gateway.core.documents.document_subjects import Subject
 
 EXPLICIT: Final = "1.2.840.10008.1.2.1"
 

@@ -14,7 +14,7 @@ from collections.abc import Coroutine
 from typing import Any, Final, Protocol
 
 from drivers.dicom.child.channel import MESSAGE_BYTES_MAX, encode
-from gateway.aio.children import python_command
+from gateway.aio.host.children import python_command
 from gateway.core.errors import LinkError
 
 START_TIMEOUT_S: Final = 60.0  # importing the library takes seconds on small hardware

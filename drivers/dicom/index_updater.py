@@ -14,11 +14,11 @@ from typing import Final, TypeVar
 
 from drivers.dicom.index import ObjectIndex, remove_index
 from drivers.dicom.reindexing import complete, redecode
-from gateway.aio.detached_worker import DetachedWorker
-from gateway.aio.waiting import wait_at_most
-from gateway.core.components import Component, ComponentKind, ComponentState
+from gateway.aio.tasks.detached_worker import DetachedWorker
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.document_transport import ArchivedDocument, DocumentArchive
 from gateway.core.errors import StorageError
+from gateway.core.health.components import Component, ComponentKind, ComponentState
 from gateway.core.poison import PoisonInputError, isolated
 
 _log = logging.getLogger("gateway.documents")

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from drivers.dicom.attribute_paths import parse_attribute_path
 from drivers.dicom.wire.dataset import DataSet
-from gateway.core.document import ABSENT, Absent, Leaf
+from gateway.core.documents.document import ABSENT, Absent, Leaf
 
 _EACH: Final = "[*]"
 _PART: Final = re.compile(r"(?:PN)?\.([1-5])?", re.ASCII)

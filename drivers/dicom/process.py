@@ -16,9 +16,9 @@ from drivers.dicom.child.channel import MESSAGE_BYTES_MAX, Message, encode
 from drivers.dicom.config import DicomDestination
 from drivers.dicom.host import START_TIMEOUT_S, ProcessHost, attach
 from gateway.aio.tls import TlsFileError, client_context
-from gateway.client.link_keys import named_files
-from gateway.config.tls_keys import TlsKeys
+from gateway.config.keys.tls_keys import TlsKeys
 from gateway.core.errors import LinkError
+from gateway.kit.link_keys import named_files
 
 _log = logging.getLogger("gateway.documents")
 

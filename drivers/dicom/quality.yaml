@@ -14,7 +14,7 @@ as a server:
   worklist entries follow merges and moves, with senders whose numbers collide: {status: done, proof: [tests/drivers/dicom/worklist/test_worklist_model.py]}
   worklist orders on hold, and allergies in IAM segments: {status: todo, why: "a message that puts an order on hold is dead-lettered and the worklist entry stays; allergies are read only from AL1 segments"}
   performed procedure steps, which update the worklist: {status: done, proof: *worklist}
-  routes by calling and called AE title and by address, also after kill -9: {status: done, proof: [tests/system/test_envelope_routes.py]}
+  routes by calling and called AE title and by address, also after kill -9: {status: done, proof: [tests/system/documents/test_envelope_routes.py]}
   idle associations do not use a thread: {status: done, proof: *peers}
   storage commitment to modalities, once an archive has committed: {status: done, proof: *peers}
   a resent object needs a new commitment, and `retry` omits superseded versions: {status: done, proof: [tests/drivers/dicom/test_dicom_resending.py]}
@@ -71,6 +71,6 @@ attributes:
 
 security:
   mutual TLS: {status: done, proof: *peers}
-  no patient data in logs, status, metrics or lists, regardless of what peers send: {status: done, proof: [tests/system/test_privacy.py, tests/system/test_dicom_privacy.py]}
-  de-identification with the basic profile: {status: done, proof: [tests/drivers/dicom/child/test_dicom_deidentification.py, tests/drivers/dicom/test_dicom_interop.py]}
+  no patient data in logs, status, metrics or lists, regardless of what peers send: {status: done, proof: [tests/system/documents/test_privacy.py, tests/system/documents/test_dicom_privacy.py]}
+  de-identification with the basic profile: {status: done, proof: [tests/drivers/dicom/child/anonymising/test_dicom_deidentification.py, tests/drivers/dicom/test_dicom_interop.py]}
   removing text from pixels: {status: todo, why: "text is not removed from pixel data: objects with burned-in text are rejected"}

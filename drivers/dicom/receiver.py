@@ -34,19 +34,19 @@ from drivers.dicom.process import (
 from drivers.dicom.rights import Caller, Rights
 from drivers.dicom.wire.association import REQUEST_HEAD_BYTES, Rejection, read_request, reject
 from drivers.dicom.wire.terms import DOES_NOT_MATCH_CLASS, OUT_OF_RESOURCES, SUCCESS
-from gateway.aio.detached_worker import DetachedWorker
-from gateway.aio.listener import Medium, bound_socket, unmap_ipv4
-from gateway.aio.pump import explain
+from gateway.aio.server.listener import Medium, bound_socket, unmap_ipv4
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tls import TlsFileError, server_context
-from gateway.client.link_keys import named_files
+from gateway.aio.transport.pump import explain
 from gateway.config.document_models import SourceModel
-from gateway.config.networks import Network
-from gateway.core.client_log import ClientLog
-from gateway.core.components import Component, ListenerLoad
-from gateway.core.document_envelope import NO_ENVELOPE
+from gateway.config.keys.networks import Network
 from gateway.core.document_transport import DocumentArchive, DocumentIntake
+from gateway.core.documents.document_envelope import NO_ENVELOPE
 from gateway.core.errors import LinkError, StorageError
-from gateway.core.peer_log import PeerLog
+from gateway.core.health.client_log import ClientLog
+from gateway.core.health.components import Component, ListenerLoad
+from gateway.core.health.peer_log import PeerLog
+from gateway.kit.link_keys import named_files
 
 _log = logging.getLogger("gateway.documents")
 

@@ -1,4 +1,4 @@
-"""Reads the subjects of a DICOM object. See `core/document_subjects.py`."""
+"""Reads the subjects of a DICOM object. See `core/documents/document_subjects.py`."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import Final
 from drivers.dicom.wire.attributes import ATTRIBUTES
 from drivers.dicom.wire.dataset import DataSet, UnreadableError, read
 from drivers.dicom.wire.terms import PROCEDURE_STEP
-from gateway.core.clinical_identity import Identifier, PatientIdentity
-from gateway.core.document_subjects import Subject, SubjectType
+from gateway.core.documents.clinical_identity import Identifier, PatientIdentity
+from gateway.core.documents.document_subjects import Subject, SubjectType
 
 _NUMBERS: Final = ("AccessionNumber", "StudyID", "StudyInstanceUID", "SeriesInstanceUID")
 _PATIENT_ID, _ISSUER, _QUALIFIERS, _UNIVERSAL_ID = 0x0010_0020, 0x0010_0021, 0x0010_0024, 0x0040_0032

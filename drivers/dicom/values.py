@@ -1,4 +1,4 @@
-"""Lists the top-level attributes of an object that have a value. See `core/document_values.py`."""
+"""Lists the top-level attributes of an object that have a value. See `core/documents/document_values.py`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Final
 from drivers.dicom.wire.attributes import ATTRIBUTES
 from drivers.dicom.wire.dataset import CHARACTER_SET, NUMBERS, DataSet, read
 from drivers.dicom.wire.parser import MAGIC, PREAMBLE_BYTES
-from gateway.core.document_values import PopulatedValue, Step
+from gateway.core.documents.document_values import PopulatedValue, Step
 
 _KNOWN: Final = {attribute.tag: (keyword, attribute.vr) for keyword, attribute in ATTRIBUTES.items()}
 _BINARY: Final = frozenset({"AT", "OB", "OD", "OF", "OL", "OV", "OW"})

@@ -10,9 +10,9 @@ from drivers.dicomweb.config import DicomWebDestination
 from drivers.dicomweb.credentials import destination_credentials
 from drivers.dicomweb.wire import media
 from gateway.aio.http.client_session import HttpResponse
-from gateway.client.web_client import WebClient
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
+from gateway.kit.http.web_client import WebClient
 
 # Limit (DICOMweb): An archive's response to a store request.
 # Beyond: The connection is closed, and the object is sent again.

@@ -9,17 +9,17 @@ from typing import Annotated, ClassVar, Final, Literal
 from pydantic import AfterValidator, Field
 
 from drivers.dicom.config import missing_codecs
-from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel
 from gateway.config.form_hints import FormHints
-from gateway.config.installing import missing_library
+from gateway.config.keys.certificate_keys import certificate_files, pair_problems
+from gateway.config.keys.networks import NetworkField, is_local
+from gateway.config.keys.web_address import parse_url
+from gateway.config.keys.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
 from gateway.config.kinds import DocumentModels
 from gateway.config.model import Model
-from gateway.config.networks import NetworkField, is_local
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
+from gateway.config.plugins.installing import missing_library
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, fault
-from gateway.config.web_address import parse_url
-from gateway.config.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
 from gateway.core.errors import Problem
 
 PORT: Final = 8042

@@ -9,8 +9,8 @@ from drivers.dicomweb.client import check_service, create_client
 from drivers.dicomweb.config import DicomWebDestination, DicomWebSource
 from drivers.dicomweb.credentials import destination_credentials, source_credentials
 from gateway.aio.connection_steps import step_connect, step_listen
+from gateway.config.keys.web_client import PEER_KEYS
 from gateway.config.site import Site
-from gateway.config.web_client import PEER_KEYS
 from gateway.core.connection_test import Claim, ConnectionTest, Tester, no_claims
 
 

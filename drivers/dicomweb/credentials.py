@@ -8,10 +8,10 @@ from typing import Final
 
 from drivers.dicomweb.config import DicomWebDestination, DicomWebSource
 from gateway.aio.tls import client_context, server_context
-from gateway.client.credential_files import CredentialFiles
-from gateway.client.link_keys import named_files
-from gateway.client.web_client import LoginError
-from gateway.config.web_client import HEADER_VALUE, SECRET_FILE_KEYS
+from gateway.config.keys.web_client import HEADER_VALUE, SECRET_FILE_KEYS
+from gateway.kit.credential_files import CredentialFiles
+from gateway.kit.http.web_client import LoginError
+from gateway.kit.link_keys import named_files
 
 TOKEN_LENGTH_MIN: Final = 16  # so that a client's token cannot be guessed
 

@@ -21,11 +21,10 @@ from drivers.dicomweb.scratch import Scratch, file_chunks
 from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire.multipart import PART_TAIL, closing_delimiter, part_head
 from drivers.dicomweb.wire.store_response import Summary, describe_failure, summarise
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.environment import current_environment
 from gateway.aio.http.async_client import StreamedBody
 from gateway.aio.http.client_session import HttpResponse
-from gateway.client.web_client import LoginError, WebClient
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.document_transport import (
     ArchivedContent,
@@ -35,6 +34,7 @@ from gateway.core.document_transport import (
 )
 from gateway.core.errors import LinkError
 from gateway.core.poison import PoisonInputError
+from gateway.kit.http.web_client import LoginError, WebClient
 
 _REJECTIONS: Final = frozenset({400, 409, 413, 415, 422})
 _AMBIGUOUS: Final = frozenset({408, 500, 502, 504, 507})  # the archive or this object may be at fault

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from drivers.dicom.editing.file import DicomFile, ascii_value
 from drivers.dicom.wire.dataset import TRANSFER_SYNTAX, read_stream
 from drivers.dicom.wire.streams import TruncatedFileError
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 
 UID: Final = re.compile(r"[0-9A-Za-z][0-9A-Za-z._-]{0,63}")  # some devices use more than digits and dots
 _TAGS: Final = (0x0008_0016, 0x0020_000D, 0x0020_000E, 0x0008_0018, TRANSFER_SYNTAX)

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.tasks.detached_worker import DetachedWorker
 
 CHUNK_BYTES: Final = 1 << 18
 _RUN: Final = secrets.token_hex(8)  # distinguishes the files of this process from those of a killed one

@@ -1,4 +1,4 @@
 """The DNP3 driver: master and outstation.
 
-Start with `plugin`; `driver` is the master and `server` the outstation.
+Start with `plugin`; `polling.driver` is the master and `serving.server` the outstation.
 """

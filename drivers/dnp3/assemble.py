@@ -8,7 +8,12 @@ from typing import Final
 
 import msgspec
 
-from drivers.dnp3.command import (
+from drivers.dnp3.config import Dnp3Device
+from drivers.dnp3.control import Output, Relay
+from drivers.dnp3.keys import UserKey
+from drivers.dnp3.link import Dnp3Link
+from drivers.dnp3.point_address import FAMILIES
+from drivers.dnp3.polling.command import (
     COMMANDS,
     COMMANDS_MAX,
     SELECTIONS,
@@ -19,19 +24,14 @@ from drivers.dnp3.command import (
     ReadBackPoint,
     Target,
 )
-from drivers.dnp3.config import Dnp3Device
-from drivers.dnp3.control import Output, Relay
-from drivers.dnp3.device import Device
-from drivers.dnp3.driver import Dnp3Driver
-from drivers.dnp3.intake import Intake
-from drivers.dnp3.keys import UserKey
-from drivers.dnp3.link import Dnp3Link
-from drivers.dnp3.point_address import FAMILIES
-from drivers.dnp3.poll_settings import PollSettings
-from drivers.dnp3.renewing import Renewals
-from drivers.dnp3.session import make_renewals, make_session, open_authorities, open_keys
+from drivers.dnp3.polling.device import Device
+from drivers.dnp3.polling.driver import Dnp3Driver
+from drivers.dnp3.polling.intake import Intake
+from drivers.dnp3.polling.poll_settings import PollSettings
+from drivers.dnp3.polling.renewing import Renewals
+from drivers.dnp3.polling.session import make_renewals, make_session, open_authorities, open_keys
+from drivers.dnp3.polling.timekeeping import Procedure
 from drivers.dnp3.tag import Dnp3Tag, Dnp3Write, Pulse
-from drivers.dnp3.timekeeping import Procedure
 from drivers.dnp3.transport import (
     RECEIVED_FRAGMENT_MAX,
     channel_settings,
@@ -46,10 +46,6 @@ from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Operation, TripClose
 from drivers.dnp3.wire.update_keys import Authority
-from gateway.client.commands import CommandExecutor
-from gateway.client.device_health import DeviceHealth, SharedLinkState
-from gateway.client.link_keys import limits_of
-from gateway.client.ranges import ranges_of
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.values import duration_text
 from gateway.core.clock import Clock
@@ -58,7 +54,11 @@ from gateway.core.formatting import format_count
 from gateway.core.limit import Limit
 from gateway.core.point import Layout, ValueType
 from gateway.core.ports import Sink
-from gateway.pipeline.flow.report import deadband_of
+from gateway.kit.device_health import DeviceHealth, SharedLinkState
+from gateway.kit.link_keys import limits_of
+from gateway.kit.ranges import ranges_of
+from gateway.kit.writes.commands import CommandExecutor
+from gateway.pipeline.flow.reporting.report import deadband_of
 
 POLL_NS: Final = 5_000_000_000  # default event poll interval per class
 QUIET_POLL_NS: Final = 60_000_000_000  # default for polled classes when others are unsolicited

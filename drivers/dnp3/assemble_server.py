@@ -11,10 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from drivers.dnp3.database import StaticData
 from drivers.dnp3.exposed import server_name
-from drivers.dnp3.file_server import FUNCTIONS
-from drivers.dnp3.freezing import Freezer
 from drivers.dnp3.keys import (
     AUTHORITY_EXPECTED,
     EXPECTED,
@@ -23,32 +20,35 @@ from drivers.dnp3.keys import (
     read_authorities,
     read_keys,
 )
-from drivers.dnp3.line import Line
-from drivers.dnp3.outstation_events import OutstationEvents
 from drivers.dnp3.outstation_link import Dnp3OutstationLink
-from drivers.dnp3.outstation_parts import OutstationParts, compile_outstation, expose_rule_model
-from drivers.dnp3.peer import Master, OutstationState
-from drivers.dnp3.request_handler import Policy
-from drivers.dnp3.server import Dnp3Server, MakeListener
+from drivers.dnp3.serving.database import StaticData
+from drivers.dnp3.serving.file_server import FUNCTIONS
+from drivers.dnp3.serving.freezing import Freezer
+from drivers.dnp3.serving.line import Line
+from drivers.dnp3.serving.outstation_events import OutstationEvents
+from drivers.dnp3.serving.outstation_parts import OutstationParts, compile_outstation, expose_rule_model
+from drivers.dnp3.serving.peer import Master, OutstationState
+from drivers.dnp3.serving.request_handler import Policy
+from drivers.dnp3.serving.server import Dnp3Server, MakeListener
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.transport import channel_settings, link_settings, make_endpoint, open_tls
 from drivers.dnp3.wire.event_buffer import EventBuffer
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
-from drivers.dnp3.wire.security_settings import SecuritySettings
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.security_settings import SecuritySettings
 from drivers.dnp3.wire.update_keys import Authority
-from gateway.aio.listener import Connection, EvictionPolicy, Listener, Medium
-from gateway.aio.listener import Limits as ListenerLimits
-from gateway.client.link_keys import tls_files
-from gateway.client.served_columns import columns_by_name, stale_after
-from gateway.config.scalars import choice
+from gateway.aio.server.listener import Connection, EvictionPolicy, Listener, Medium
+from gateway.aio.server.listener import Limits as ListenerLimits
+from gateway.config.parsing.scalars import choice
 from gateway.config.site import LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
+from gateway.kit.link_keys import tls_files
+from gateway.kit.served_columns import columns_by_name, stale_after
 
 
 class ServerParts(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,21 +12,21 @@ from collections.abc import Callable
 from typing import Final
 
 from drivers.dnp3.config import Dnp3Device
-from drivers.dnp3.driver import Dnp3Driver
 from drivers.dnp3.link import Dnp3Link
 from drivers.dnp3.one_shot_client import OneShotClient
 from drivers.dnp3.point_address import FAMILIES, FAMILY_OF
-from drivers.dnp3.reading import read_values
-from drivers.dnp3.rejections import describe_errors
+from drivers.dnp3.polling.driver import Dnp3Driver
+from drivers.dnp3.polling.reading import read_values
+from drivers.dnp3.polling.rejections import describe_errors
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.transport import open_tls
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.events import Received
 from drivers.dnp3.wire.objects import event_class
-from gateway.client.browsing import PointDescription, PointKey, ReportedPoints, raise_first
 from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, LinkError
+from gateway.kit.browsing import PointDescription, PointKey, ReportedPoints, raise_first
 
 LIVE_POLL_NS: Final = 10_000_000_000  # pause between integrity polls on a running link; events come anyway
 OWN_POLL_NS: Final = 2_000_000_000  # pause between class 0 polls on the browser's own connection

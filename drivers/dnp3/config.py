@@ -13,7 +13,7 @@ from drivers.dnp3.wiring import StationAddress
 from gateway.config.form_hints import LINK_OVERRIDES, MONITORING, FormHints
 from gateway.config.model import Model
 from gateway.config.models import Device
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 

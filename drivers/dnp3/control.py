@@ -15,7 +15,7 @@ from drivers.dnp3.wire.terms import Operation, Status, TripClose
 from gateway.core.clock import NS_PER_MS
 from gateway.core.command import SET, Action, Outcome, RefusalCause
 from gateway.core.command import Operation as CommandOperation
-from gateway.core.float32 import as_singles, shortest_singles
+from gateway.core.encoding.float32 import as_singles, shortest_singles
 from gateway.core.formatting import range_text
 from gateway.core.point import Value
 

@@ -5,8 +5,8 @@
 from __future__ import annotations
 
 from drivers.dnp3.assemble import LinkParts, RemoteParts, make_intake, write_targets
-from drivers.dnp3.command import Mode
 from drivers.dnp3.control import build_control
+from drivers.dnp3.polling.command import Mode
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
@@ -14,13 +14,13 @@ from drivers.dnp3.wire.describe import describe_fragment, describe_objects
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import Objects, ObjectsError
 from drivers.dnp3.wire.terms import Function
-from gateway.client.link_keys import limits_of
 from gateway.core.batch import Cause
 from gateway.core.driver import CompiledLink, LinkDriver
 from gateway.core.explain_steps import Read, Step
 from gateway.core.limit import apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import describe
+from gateway.kit.link_keys import limits_of
 
 _REQUESTS = {
     Mode.SELECT: (Function.SELECT, Function.OPERATE),

@@ -13,10 +13,10 @@ from drivers.dnp3.wire.files import NAME_SIZE_MAX
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Name
 from gateway.config.models import Exposed, Exposure
-from gateway.config.scalars import format_choices
-from gateway.core.conversion import WireForm
+from gateway.config.parsing.scalars import format_choices
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.core.values.conversion import WireForm
 
 _COUNTER_VARIATIONS: Final = (1, 2, 5, 6)
 VARIATIONS: Final[Mapping[int, tuple[int, ...]]] = MappingProxyType(

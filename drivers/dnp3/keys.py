@@ -23,7 +23,7 @@ from drivers.dnp3.wire.authentication import UPDATE_KEY_SIZES, USER_MAX
 from drivers.dnp3.wire.terms import ADDRESS_MAX
 from drivers.dnp3.wire.update_keys import KEY_SIZE, KEYS_MAX, Authority, Credential
 from gateway.aio.environment import current_environment
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.disk.atomic_file import replace_file
 
 LINES_MAX: Final = 10_000

@@ -12,8 +12,8 @@ from gateway.config.form_hints import NETWORK, SERIAL_CHOICES, TIMING, FormHints
 from gateway.config.model import Model
 from gateway.config.models import Device, Link
 from gateway.config.values import Duration, FileRef
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
+from gateway.core.pair.duty import Output
 
 LOCAL: Final = 1  # the usual master address
 _CLASSES: Final = (1, 2, 3)

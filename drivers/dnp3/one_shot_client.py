@@ -13,10 +13,10 @@ from drivers.dnp3.transport import OPEN_S, RECEIVED_FRAGMENT_MAX, channel_settin
 from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.events import Event, Failed, Received, ResponseComplete, Sent, Unreachable
 from drivers.dnp3.wire.master import Acknowledgement, MasterSession, MasterSettings, Request
-from gateway.aio.pump import Pump
-from gateway.client.one_shot import close_once, open_once
+from gateway.aio.transport.pump import Pump
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
+from gateway.kit.one_shot import close_once, open_once
 
 _EVENT_GROUPS: Final = frozenset(family.events for family in FAMILIES.values())
 
@@ -98,7 +98,7 @@ class OneShotClient:
             f"{self.address}: outstation {self._remote}, polled by master {self._local}: {reason}{hint}"
         )
 
-    # gateway.aio.pump.Owner
+    # gateway.aio.transport.pump.Owner
 
     def link_up(self) -> None:
         """Start the session without sending any request."""

@@ -19,8 +19,8 @@ from gateway.config.form_hints import CLIENTS, SERIAL_CHOICES, TIMING, FormHints
 from gateway.config.model import Model, Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
 from gateway.config.values import Duration, FileRef, HostPort
+from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
-from gateway.core.served_table import Span
 
 LOCAL: Final = 10
 MASTERS_MAX: Final = 8

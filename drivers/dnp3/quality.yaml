@@ -56,23 +56,23 @@ master session:
   a flood of unsolicited responses, a restart during a poll, late or malformed responses: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_master.py]}
 
 master as a driver:
-  start-up, integrity and class polls, unsolicited responses, assigned classes, time, restart, lost events: {status: done, how: "with opendnp3's outstation", proof: &driver [tests/drivers/dnp3/test_dnp3_driver_interop.py, tests/drivers/dnp3/test_dnp3_driver.py]}
+  start-up, integrity and class polls, unsolicited responses, assigned classes, time, restart, lost events: {status: done, how: "with opendnp3's outstation", proof: &driver [tests/drivers/dnp3/polling/test_dnp3_driver_interop.py, tests/drivers/dnp3/test_dnp3_driver.py]}
   py1815's outstation accepts all frames, segments and requests: {status: done, proof: *broken}
   values of every variation, and octets that are not valid values: {status: done, proof: [tests/drivers/dnp3/test_dnp3_intake.py]}
   restarts, pending events, repeated event loss, and timestamps that the outstation marks as unreliable: {status: done, how: "tested with a recording of an outstation that restarts behind a device server", proof: [tests/drivers/dnp3/test_dnp3_indications.py]}
   points outside class 0, missing points, points that follow an unknown object: {status: done, how: "such points are requested explicitly; an incomplete response does not prove that a point is missing", proof: [tests/drivers/dnp3/test_dnp3_missing.py]}
-  unparsable responses are logged with their octets and confirmed, and all points are read again: {status: done, proof: &spoilt [tests/drivers/dnp3/test_dnp3_bad_input.py]}
+  unparsable responses are logged with their octets and confirmed, and all points are read again: {status: done, proof: &spoilt [tests/drivers/dnp3/polling/test_dnp3_bad_input.py]}
   connections that are closed when idle, become unresponsive, or close immediately: {status: done, proof: [tests/drivers/dnp3/test_dnp3_connections.py]}
   an outstation that connects to the gateway and disconnects: {status: todo, why: "its values are bad/comm-lost until it reconnects, because the gateway cannot tell whether it is still working"}
   ranges with separate poll periods, frozen counters, deadbands: {status: done, how: "with the gateway's own outstation; no peer accepts deadbands", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
-  select before operate, direct operate, a reason for every status, read-back, selections by other masters: {status: done, proof: [tests/drivers/dnp3/test_dnp3_commands.py, tests/drivers/dnp3/test_dnp3_driver_interop.py]}
-  every rejection names its cause and the setting that resolves it: {status: done, proof: [tests/drivers/dnp3/test_dnp3_rejections.py]}
+  select before operate, direct operate, a reason for every status, read-back, selections by other masters: {status: done, proof: [tests/drivers/dnp3/polling/test_dnp3_commands.py, tests/drivers/dnp3/polling/test_dnp3_driver_interop.py]}
+  every rejection names its cause and the setting that resolves it: {status: done, proof: [tests/drivers/dnp3/polling/test_dnp3_rejections.py]}
   events are confirmed once they are on disk; a slow journal pauses polls and unsolicited responses: {status: done, proof: *driver}
   every event reaches the journal, and only unconfirmed events are duplicated: {status: done, how: "200 seeds in virtual time, with links that lose data, delay it, disconnect or hang, and with gateway crashes; in 40 of the seeds the disk is sometimes full", proof: [tests/drivers/dnp3/test_dnp3_storms.py]}
   incorrect, late, incomplete or excess data: {status: done, proof: *spoilt}
   lossless conversion between flags and quality: {status: done, proof: [tests/drivers/dnp3/test_dnp3_flags.py]}
-  TCP in both directions, mutual TLS, UDP, serial ports: {status: done, how: "real sockets and a pseudo-terminal, with the gateway's own outstation", proof: &wiring [tests/drivers/dnp3/test_dnp3_wiring.py]}
-  the same transports with a peer: {status: done, how: "with opendnp3's outstation", proof: [tests/drivers/dnp3/test_dnp3_driver_interop.py]}
+  TCP in both directions, mutual TLS, UDP, serial ports: {status: done, how: "real sockets and a pseudo-terminal, with the gateway's own outstation", proof: &wiring [tests/drivers/dnp3/polling/test_dnp3_wiring.py]}
+  the same transports with a peer: {status: done, how: "with opendnp3's outstation", proof: [tests/drivers/dnp3/polling/test_dnp3_driver_interop.py]}
   Secure Authentication with keys from a file: {status: done, how: "with the gateway's own outstation", proof: [tests/drivers/dnp3/test_dnp3_security.py]}
   output command events (groups 13 and 43): {status: done, how: "reported as dedicated tags, separate from the state of the output", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
   finding tags in the console: {status: done, how: "against opendnp3; events stay in the outstation", proof: [tests/drivers/dnp3/test_dnp3_browse.py]}
@@ -89,34 +89,34 @@ outstation session:
   INITIALIZE_DATA, starting and stopping applications, SAVE_CONFIGURATION: {status: exempt, why: "rejected with IIN2.0, because the gateway has nothing that they could act on"}
 
 outstation as a server:
-  class, variations, deadband and event mode for every kind of point: {status: done, how: "Wireshark decodes everything that the gateway sends, and the checksums are correct", proof: &served [tests/drivers/dnp3/test_dnp3_served.py, &functions tests/drivers/dnp3/test_dnp3_served_functions.py, tests/drivers/dnp3/test_dnp3_served_wireshark.py]}
-  start-up, integrity, all classes, unsolicited responses, attributes: {status: done, how: "with opendnp3 as the master", proof: &system [tests/system/test_dnp3_outstation.py]}
+  class, variations, deadband and event mode for every kind of point: {status: done, how: "Wireshark decodes everything that the gateway sends, and the checksums are correct", proof: &served [tests/drivers/dnp3/serving/test_dnp3_served.py, &functions tests/drivers/dnp3/serving/test_dnp3_served_functions.py, tests/drivers/dnp3/serving/test_dnp3_served_wireshark.py]}
+  start-up, integrity, all classes, unsolicited responses, attributes: {status: done, how: "with opendnp3 as the master", proof: &system [tests/system/protocols/test_dnp3_outstation.py]}
   events come from the journal, survive SIGKILL, and reach each of several masters once: {status: done, how: "two opendnp3 masters; 10,000 events as fast as possible", proof: *system}
   master connections that are interrupted, unresponsive, delayed or replaced: {status: done, how: "many seeds in virtual time", proof: [tests/drivers/dnp3/wire/test_dnp3_served_storms.py]}
   a class that no master reads does not delay the others; events dropped on disk are reported: {status: done, proof: *served}
-  select before operate and direct operate, a status for every rejection, selections confirmed after the device confirms: {status: done, proof: [tests/system/test_bridges_dnp3.py, tests/system/test_dnp3_outstation.py]}
+  select before operate and direct operate, a status for every rejection, selections confirmed after the device confirms: {status: done, proof: [tests/system/protocols/test_bridges_dnp3.py, tests/system/protocols/test_dnp3_outstation.py]}
   late or wrong selections, repeated operations, missing confirmations: {status: done, proof: *served}
   two masters with the same address, half-open connections, connections without requests, floods, unknown addresses: {status: done, proof: *served}
-  arbitrary requests: {status: done, how: "each request gets a response, is rejected or is counted", proof: [tests/drivers/dnp3/test_dnp3_assemble_server.py]}
+  arbitrary requests: {status: done, how: "each request gets a response, is rejected or is counted", proof: [tests/drivers/dnp3/serving/test_dnp3_assemble_server.py]}
   deliberately invalid frames, segments and confirmations from a py1815 master: {status: done, proof: *broken}
   time from the master: {status: done, how: "the outstation requests the time, uses it for events, or rejects it; the gateway's clock is never set", proof: [*functions]}
   restart, frozen counters, files, reloading the configuration: {status: done, proof: [*functions]}
   TCP in both directions, TLS, UDP, serial ports: {status: done, how: "with opendnp3", proof: *system}
   masters that must authenticate: {status: done, how: "with the gateway's own master", proof: *served}
-  writing deadbands: {status: done, how: "requires `deadbands: accept`, and lasts until a restart; tested with opendnp3", proof: [*functions, tests/system/test_dnp3_outstation.py]}
-  ASSIGN_CLASS: {status: done, how: "requires `classes: accept`, applies to each master separately, and lasts until a restart; tested with opendnp3", proof: [*functions, tests/system/test_dnp3_outstation.py]}
+  writing deadbands: {status: done, how: "requires `deadbands: accept`, and lasts until a restart; tested with opendnp3", proof: [*functions, tests/system/protocols/test_dnp3_outstation.py]}
+  ASSIGN_CLASS: {status: done, how: "requires `classes: accept`, applies to each master separately, and lasts until a restart; tested with opendnp3", proof: [*functions, tests/system/protocols/test_dnp3_outstation.py]}
   reassigned events are independent of their previous class: {status: todo, why: "on disk, events are grouped by their configured class. If a master does not read that class, reassigned events that are queued behind its events have to wait"}
-  FREEZE_CLEAR: {status: done, how: "requires `clear: accept` on the counter, and persists across restarts and device resets; in the test, opendnp3 clears a counter before a SIGKILL", proof: [tests/drivers/dnp3/test_dnp3_clearing.py, tests/pipeline/flow/test_resettable_counters.py, tests/system/test_dnp3_outstation.py]}
+  FREEZE_CLEAR: {status: done, how: "requires `clear: accept` on the counter, and persists across restarts and device resets; in the test, opendnp3 clears a counter before a SIGKILL", proof: [tests/drivers/dnp3/test_dnp3_clearing.py, tests/pipeline/flow/test_resettable_counters.py, tests/system/protocols/test_dnp3_outstation.py]}
   meaning of DISCONTINUITY: {status: todo, why: "the name follows opendnp3; no source confirms that the flag is meant for a counter that restarts"}
   freeze at time: {status: done, how: "times and intervals follow the CODESYS documentation for its master; tested with the gateway's own master, because no peer sends the request", proof: [*functions]}
   writing files: {status: exempt, why: "rejected, because the files are part of the configuration"}
-  frozen counter events, including across a restart: {status: done, how: "requires `frozen_class`; opendnp3 freezes the counters and receives the events", proof: &notes [tests/drivers/dnp3/test_dnp3_notes.py, *functions, tests/system/test_dnp3_outstation.py]}
+  frozen counter events, including across a restart: {status: done, how: "requires `frozen_class`; opendnp3 freezes the counters and receives the events", proof: &notes [tests/drivers/dnp3/test_dnp3_notes.py, *functions, tests/system/protocols/test_dnp3_outstation.py]}
   command events from any source (groups 13 and 43): {status: done, how: "requires `command_class`; opendnp3 receives each event with its status", proof: *notes}
   command events for a tag from which a point with `expr` is calculated: {status: todo, why: "only a point that exposes the tag directly reports them"}
   security statistics events: {status: todo, why: "not implemented yet"}
   the list of device attributes (g0v255): {status: todo, why: "the name of its type follows opendnp3; no peer requests it"}
   unreliable timestamps of analog events: {status: todo, why: "sent without a flag, because an absolute time has no such flag; binary events use g51v2"}
-  several outstations on one link: {status: done, how: "tested with two opendnp3 masters on separate connections, and with the gateway's own master on one connection for both outstations", proof: [tests/drivers/dnp3/wire/test_dnp3_several.py, tests/system/test_dnp3_outstation.py]}
+  several outstations on one link: {status: done, how: "tested with two opendnp3 masters on separate connections, and with the gateway's own master on one connection for both outstations", proof: [tests/drivers/dnp3/wire/test_dnp3_several.py, tests/system/protocols/test_dnp3_outstation.py]}
 
 master and outstation together:
   every event arrives and no control is executed twice, over links with loss, delay and disconnects: {status: done, how: "200 seeds in virtual time; only events without a CONFIRM are resent", proof: [tests/drivers/dnp3/test_dnp3_line.py]}
@@ -127,7 +127,7 @@ security:
   session keys, challenges and replies, as master and as outstation: {status: done, how: "matches a recording of yadnp3's master octet for octet, with each MAC and both key wraps", proof: &security [tests/drivers/dnp3/test_dnp3_authentication.py]}
   replayed or late messages, and messages of another user or key, are not authenticated: {status: done, proof: *security}
   an attacker without a key cannot have a control executed or repeated: {status: done, how: "200 seeds with corrupted, replayed and forged fragments, while all the features below are in use; afterwards both stations agree on keys again. A forged rejection can abort a request, because errors are not authenticated", proof: [tests/drivers/dnp3/test_dnp3_secure_fuzz.py]}
-  aggressive mode, as master and as outstation: {status: done, how: "off by default; the MAC matches an example in go-dnp3's tests; no control is executed twice over links that lose data, disconnect or delay. If an outstation rejects aggressive mode, one direct command fails", proof: [tests/drivers/dnp3/test_dnp3_aggressive.py, tests/drivers/dnp3/test_dnp3_line.py, tests/drivers/dnp3/test_dnp3_served_security.py]}
+  aggressive mode, as master and as outstation: {status: done, how: "off by default; the MAC matches an example in go-dnp3's tests; no control is executed twice over links that lose data, disconnect or delay. If an outstation rejects aggressive mode, one direct command fails", proof: [tests/drivers/dnp3/test_dnp3_aggressive.py, tests/drivers/dnp3/test_dnp3_line.py, tests/drivers/dnp3/serving/test_dnp3_served_security.py]}
   a master challenges the outstation, which then authenticates its response: {status: done, how: "solicited and unsolicited responses, as in go-dnp3 and DNP3-EXTRA", proof: [tests/drivers/dnp3/test_dnp3_response_authentication.py, tests/drivers/dnp3/test_dnp3_line.py, tests/drivers/dnp3/test_dnp3_security.py]}
   remote update key change, method 4 (AES-256, SHA-256): {status: done, how: "tested with examples from DNP3-EXTRA's tests. Both stations store a key before they confirm it, so they still share a key if any message is lost or late", proof: [tests/drivers/dnp3/test_dnp3_update_keys.py, tests/drivers/dnp3/test_dnp3_renewing.py, tests/drivers/dnp3/test_dnp3_line.py]}
   aggressive mode, challenges by a master and update key change with a peer: {status: todo, why: "no peer that runs here supports them: yadnp3 offers no Secure Authentication in Python, and its master neither uses aggressive mode nor sends challenges. Wireshark 4.0 decodes the functions and headers, but not the contents of the objects (tests/drivers/dnp3/test_dnp3_secure_wireshark.py)"}
@@ -141,7 +141,7 @@ security:
   TLS, address allowlists: {status: done, proof: *wiring}
 
 conversion:
-  double points, pulses, signed counters, outputs that are only commands: {status: done, proof: [tests/drivers/dnp3/test_dnp3_operations.py]}
+  double points, pulses, signed counters, outputs that are only commands: {status: done, proof: [tests/drivers/dnp3/serving/test_dnp3_operations.py]}
   pulse trains and PULSE_OFF from a master: {status: todo, why: "rejected with NOT_SUPPORTED"}
   a signed counter with `clear` that passes 2^31: {status: todo, why: "treated as a reset, and not ONLINE while the count is negative"}
 
@@ -153,7 +153,7 @@ diagnosis:
   human-readable frames, fragments and objects: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_objects.py, tests/drivers/dnp3/wire/test_dnp3_channel.py]}
   points that an outstation reports but no tag uses are logged: {status: done, proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
   link frames in a file, checked by `gateway validate`: {status: done, proof: [tests/drivers/test_frame_validation.py]}
-  outstations simulated from a configuration: {status: done, proof: [tests/system/test_simulated_dnp3.py]}
+  outstations simulated from a configuration: {status: done, proof: [tests/system/protocols/test_simulated_dnp3.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance:

@@ -17,7 +17,7 @@ from gateway.config.values import Duration
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.point_kind import PointTraits
-from gateway.core.raw_conversion import ValueForm, integers_of
+from gateway.core.values.raw_conversion import ValueForm, integers_of
 
 
 class Pulse(Model):

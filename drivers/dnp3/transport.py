@@ -10,15 +10,15 @@ from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX
 from drivers.dnp3.wire.link_layer import LinkSettings
 from drivers.dnp3.wiring import Wiring
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
-from gateway.aio.incoming import IncomingOpener
-from gateway.aio.rs485 import make_rs485
-from gateway.aio.serial import SerialOpener
-from gateway.aio.tcp import TcpOpener
-from gateway.aio.udp import UdpOpener
-from gateway.client import link_keys
+from gateway.aio.server.incoming import IncomingOpener
+from gateway.aio.transport.rs485 import make_rs485
+from gateway.aio.transport.serial import SerialOpener
+from gateway.aio.transport.tcp import TcpOpener
+from gateway.aio.transport.udp import UdpOpener
 from gateway.config.site import LinkSpec
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
+from gateway.kit import link_keys
 
 RECEIVED_FRAGMENT_MAX: Final = 16_384  # fragment size in octets: some outstations exceed the standard's 2048
 OPEN_S: Final = 10.0  # connection timeout

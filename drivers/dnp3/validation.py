@@ -11,9 +11,9 @@ from drivers.dnp3.wire.crc import STRIDE, are_blocks_good, header_crc
 from drivers.dnp3.wire.describe import describe_frame
 from drivers.dnp3.wire.link import HEADER_SIZE, LENGTH_MIN, START, Deframer, Frame
 from drivers.dnp3.wire.transport import Reassembler
+from gateway.core.encoding.hex_frames import finding_from_error, hex_lines
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.formatting import format_count
-from gateway.core.hex_frames import finding_from_error, hex_lines
 from gateway.core.validation import Finding, Verdict
 
 FRAGMENT_SIZE_MAX: Final = 65_536

@@ -8,12 +8,12 @@ from typing import Annotated, Final, Literal
 from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
 
 from drivers.dnp3.wire.terms import ADDRESS_MAX
-from gateway.config.certificate_keys import certificate_files, pair_problems, server_problems
-from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys.certificate_keys import certificate_files, pair_problems, server_problems
+from gateway.config.keys.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys.networks import NetworkField
+from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import Model, defaults
-from gateway.config.networks import NetworkField
-from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import format_choices
+from gateway.config.parsing.scalars import format_choices
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host_port
 from gateway.core.errors import Problem
 

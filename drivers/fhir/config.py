@@ -11,12 +11,12 @@ from drivers.fhir.rest.address import read_address
 from drivers.fhir.server.search_parameters import PARAMETERS
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.networks import NetworkField
+from gateway.config.keys.web_address import WebAddress
 from gateway.config.kinds import DocumentModels
-from gateway.config.networks import NetworkField
-from gateway.config.scalars import choice, format_value
+from gateway.config.parsing.scalars import choice, format_value
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, fault
-from gateway.config.web_address import WebAddress
 from gateway.core.errors import Problem
 
 PORT: Final = 8443

@@ -34,7 +34,7 @@ async def _query_server(test: ConnectionTest) -> None:
     from drivers.fhir.rest.client import FhirClient
     from drivers.fhir.rest.destination import credentials_of
     from drivers.fhir.rest.tokens import TokenSource
-    from gateway.client.oauth import TokenResponseError
+    from gateway.kit.http.oauth import TokenResponseError
 
     model: FhirDestination = test.model
     steps, files, tokens = test.steps, certificate_paths(model), None

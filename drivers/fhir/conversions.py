@@ -12,7 +12,7 @@ from typing import Final
 
 from drivers.fhir.definitions.resource import ID
 from drivers.fhir.results.time_keys import TIME_KEYS
-from gateway.core.document import ABSENT, Absent, Conversion, Leaf
+from gateway.core.documents.document import ABSENT, Absent, Conversion, Leaf
 from gateway.pipeline.translate.steps import percent_encoded
 
 _INSTANT: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)", re.ASCII)

@@ -1,4 +1,4 @@
-"""FHIR resources in JSON, as a document kind for the translation engine. See `core/document.py`.
+"""FHIR resources in JSON, as a document kind for the translation engine. See `core/documents/document.py`.
 
 Field paths are element paths such as `code.coding[0].system`, a small subset of FHIRPath.
 """
@@ -14,13 +14,13 @@ from drivers.fhir.conversions import CONVERSIONS
 from drivers.fhir.references import compile_nodes
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.transactions import deduplicate_entries
-from gateway.core.document import ABSENT, Absent, Leaf, Select
-from gateway.core.document_editing import Content, Draft, PathUse
-from gateway.core.document_subjects import Subject
-from gateway.core.document_values import PopulatedValue
-from gateway.pipeline.translate.json_document import JsonDocuments
+from gateway.core.documents.document import ABSENT, Absent, Leaf, Select
+from gateway.core.documents.document_editing import Content, Draft, PathUse
+from gateway.core.documents.document_subjects import Subject
+from gateway.core.documents.document_values import PopulatedValue
+from gateway.pipeline.translate.documents.json_document import JsonDocuments
+from gateway.pipeline.translate.documents.json_nodes import Find, Node
 from gateway.pipeline.translate.json_editing.paths import Path
-from gateway.pipeline.translate.json_nodes import Find, Node
 
 TYPE: Final = "resourceType"
 _TIME: Final = re.compile(r"([\d-]+)T\d\d(:\d\d)?(:[\d.]+)?(Z|[+-].*)?", re.ASCII)

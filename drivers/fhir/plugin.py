@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.document import DocumentKind
 from gateway.core.document_transport import MakeDestination, MakeSource
+from gateway.core.documents.document import DocumentKind
 from gateway.core.plugin import DriverPlugin
 from gateway.core.validation import CustomValidator, Validate
 
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
     import click
 
-    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DocumentModels
     from gateway.core.connection_test import Tester
+    from gateway.kit.simulate.site import SiteSimulator
 
 _NAMESPACE: Final = b"http://hl7.org/fhir"  # XML namespace of resources
 

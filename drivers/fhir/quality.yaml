@@ -1,13 +1,13 @@
 # FHIR features and the tests that verify them. done: verified by the listed tests; exempt: omitted on purpose.
 protocol: FHIR R4
-stack: {status: done, how: "gateway/pipeline/translate/json_document.py handles JSON; documents.py provides the field paths for routes and maps"}
+stack: {status: done, how: "gateway/pipeline/translate/documents/json_document.py handles JSON; documents.py provides the field paths for routes and maps"}
 
 resources:
-  element paths such as code.coding[0].system, read and written: {status: done, proof: [tests/pipeline/translate/test_document.py, tests/drivers/fhir/test_fhir_documents.py]}
+  element paths such as code.coding[0].system, read and written: {status: done, proof: [tests/pipeline/translate/documents/test_document.py, tests/drivers/fhir/test_fhir_documents.py]}
   a written Observation is valid against the R4 definitions: {status: done, proof: [tests/drivers/fhir/test_fhir_documents.py]}
   codes from value sets that the peer does not have (LOINC, UCUM): {status: exempt, why: "reported as not checked: the gateway does not include the LOINC codes. Units are checked by their syntax"}
   dateTime with seconds and a time zone, otherwise a date: {status: done, proof: [tests/drivers/fhir/test_fhir_documents.py]}
-  decimals keep all their digits: {status: done, proof: [tests/pipeline/translate/test_document.py]}
+  decimals keep all their digits: {status: done, proof: [tests/pipeline/translate/documents/test_document.py]}
   "XML round trip: all 400 official examples are unchanged, including digits and narrative": {status: done, proof: [tests/drivers/fhir/xml/test_fhir_xml.py]}
 
 fhirpath: # used for invariants
@@ -48,7 +48,7 @@ maps: # translation_maps/documents
   FHIR to HL7 v2 and to JSON for MQTT: {status: done, proof: [translation_maps/documents/fhir/bundle-to-oru.yaml, translation_maps/documents/fhir/bundle-to-orm.yaml, translation_maps/documents/fhir/bundle-to-adt.yaml, translation_maps/documents/fhir/bundle-to-json.yaml]}
   DICOM studies and device values: {status: done, proof: [translation_maps/documents/dicom/study-to-fhir.yaml, translation_maps/documents/devices/value-to-fhir.yaml]}
   lists of values as components, or as a series if the interval is known; values not known to be good are omitted: {status: done, proof: *maps}
-  laboratory messages over MLLP to a server: {status: done, proof: [tests/system/test_fhir_results.py]}
+  laboratory messages over MLLP to a server: {status: done, proof: [tests/system/documents/test_fhir_results.py]}
   one ImagingStudy per study, with its series and instances, extended as objects arrive: {status: done, proof: [tests/drivers/fhir/test_fhir_studies.py]}
   megabytes of JSON with tiny values never block the event loop for 50 ms: {status: todo, why: "it is decoded in chunks, but encoding and garbage collection are each a single blocking call"}
   allergies, diagnoses, procedures, medication and insurance: {status: exempt, why: "the maps cover admissions, orders and results. The ignored segments are listed in translation_maps/documents/hl7/shapes/hl7-ignored.yaml"}
@@ -92,7 +92,7 @@ client: # destinations and `gateway probe fhir`
   message order across the numbers of a merged patient after a restart: {status: todo, why: "with several connections, the messages for these numbers can arrive out of order"}
   references by identifier, as transactions: {status: done, proof: *client}
   servers that are busy, unresponsive or unreachable, or that redirect: {status: done, proof: *client}
-  no loss or duplicates on node-fhir-server-core, with lost responses and kill -9 of the gateway: {status: done, proof: &peers [tests/system/test_fhir_rest.py]}
+  no loss or duplicates on node-fhir-server-core, with lost responses and kill -9 of the gateway: {status: done, proof: &peers [tests/system/documents/test_fhir_rest.py]}
   the same with the HAPI server: {status: done, proof: *peers}
   resources are validated before sending, including against user profiles, and rejected or reported: {status: done, proof: [tests/drivers/fhir/rest/test_fhir_judging.py]}
   OAuth 2.0 client credentials with a secret, SMART Backend Services with ES384 and RS384, mutual TLS: {status: done, proof: [tests/drivers/fhir/rest/test_fhir_tokens.py]}
@@ -102,7 +102,7 @@ server: # sources
   access requires TLS and a token from the issuer whose scopes name the resource types: {status: done, proof: &server [tests/drivers/fhir/server/test_fhir_server.py]}
   issuer keys are discovered, and fetched again for new keys: {status: done, proof: [tests/drivers/fhir/server/test_fhir_access.py]}
   read, paged search, conditional create and update, in JSON and XML: {status: done, proof: *server}
-  acknowledged writes are stored and forwarded once, with kill -9 of the gateway: {status: done, proof: [tests/system/test_fhir_server.py]}
+  acknowledged writes are stored and forwarded once, with kill -9 of the gateway: {status: done, proof: [tests/system/documents/test_fhir_server.py]}
   "fhir-kit-client and fhirpy as clients: each resource is stored once, even if responses are lost": {status: done, proof: [tests/drivers/fhir/server/test_fhir_clients.py]}
   repeated requests, a full disk and lost responses create no duplicate resource: {status: done, proof: [tests/drivers/fhir/server/test_fhir_writes.py]}
   repeating a write that crash recovery completed: {status: todo, why: "if crash recovery completed a FHIR write, repeating the request does not resend it; use `retry` or `replay`"}

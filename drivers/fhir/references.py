@@ -14,8 +14,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from drivers.fhir.bundle_index import BundleIndex, IndexedRoot
-from gateway.pipeline.translate.json_nodes import Find, Node
-from gateway.pipeline.translate.json_nodes import compile_nodes as compile_json_nodes
+from gateway.pipeline.translate.documents.json_nodes import Find, Node
+from gateway.pipeline.translate.documents.json_nodes import compile_nodes as compile_json_nodes
 
 _FUNCTION: Final = re.compile(r"\.(resolve|resource|origin)\(\)")
 _RESOURCE: Final = re.compile(r"(?<=[.]resource)(?=[.])")

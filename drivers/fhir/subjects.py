@@ -1,4 +1,4 @@
-"""Reads the subjects of a resource or Bundle. See `core/document_subjects.py`.
+"""Reads the subjects of a resource or Bundle. See `core/documents/document_subjects.py`.
 
 A server overwrites a resource whatever its patient is. Each written resource is therefore a subject with
 only a number of its own, and patients are mentioned separately.
@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 from urllib.parse import parse_qs, unquote
 
-from gateway.core.clinical_identity import Identifier, PatientIdentity
-from gateway.core.document_subjects import Subject, SubjectType
-from gateway.pipeline.translate.json_document import JsonDocuments
+from gateway.core.documents.clinical_identity import Identifier, PatientIdentity
+from gateway.core.documents.document_subjects import Subject, SubjectType
+from gateway.pipeline.translate.documents.json_document import JsonDocuments
 
 _Object: TypeAlias = Mapping[str, Any]
 _XML_START: Final = re.compile(rb"[\s\0\xef\xbb\xbf\xfe\xff]*<")  # after any byte order mark

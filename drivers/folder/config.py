@@ -10,7 +10,7 @@ from pydantic import BeforeValidator, Field
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.form_hints import FormHints
 from gateway.config.kinds import DocumentModels
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import Duration, fault
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from drivers.folder.config import FolderDestination as FolderDestinationModel
-from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError

@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from drivers.folder.config import FolderSource as FolderSourceModel
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.environment import current_environment
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import SourceModel
 from gateway.core.document_transport import DocumentIntake
 from gateway.core.errors import StorageError
-from gateway.core.pattern import Where
+from gateway.core.matching.pattern import Where
 
 _log = logging.getLogger("gateway.documents")
 

@@ -7,9 +7,9 @@ from datetime import datetime
 from typing import Any, Final, TypeAlias
 
 from drivers.hl7.wire.message import Message
-from gateway.core.document import DocumentKind
-from gateway.core.patients import Admission, Event, Patient
-from gateway.pipeline.translate.document_zone import NO_ZONE, default_zone, with_zone
+from gateway.core.documents.document import DocumentKind
+from gateway.core.documents.patients import Admission, Event, Patient
+from gateway.pipeline.translate.documents.document_zone import NO_ZONE, default_zone, with_zone
 
 EVENTS: Final[Mapping[str, Event]] = {
     "A01": Event.ARRIVES,

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from drivers.hl7.units import UNIT_CONVERSIONS
 from drivers.hl7.wire.message import DEFAULT, DELIMITER_FIELDS, END, escape, lookup_codec
-from gateway.core.document import Conversion
+from gateway.core.documents.document import Conversion
 from gateway.pipeline.translate.steps import to_text
 
 _NAME: Final = re.compile(r"[A-Z][A-Z0-9]{2}")

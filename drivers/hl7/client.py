@@ -9,11 +9,11 @@ from typing import Final
 from drivers.hl7.wire.acks import Ack, read_ack
 from drivers.hl7.wire.mllp import MllpSession
 from drivers.hl7.wire.receipts import COMMIT, is_receipt
-from gateway.aio.pump import Pump
 from gateway.aio.tls import TlsFiles
-from gateway.client.one_shot import connect
+from gateway.aio.transport.pump import Pump
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
+from gateway.kit.one_shot import connect
 
 _log = logging.getLogger("gateway.documents")
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from drivers.hl7.identifiers import IdentifierReader, Segments
-from gateway.core.orders import PatientCondition
+from gateway.core.documents.orders import PatientCondition
 
 _WEIGHTS: Final = frozenset({"29463-7", "3141-9", "body weight"})  # LOINC, or the text that IHE uses
 _HEIGHTS: Final = frozenset({"8302-2", "3137-7", "body height"})

@@ -9,15 +9,15 @@ from pydantic import BeforeValidator, Field
 
 from drivers.hl7.wire.acks import AckMode
 from drivers.hl7.wire.message import CHARACTER_SETS
-from gateway.config.certificate_keys import CERTIFICATE_KEYS
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS
+from gateway.config.keys.networks import NetworkField, is_local
+from gateway.config.keys.tls_keys import TlsKeys
+from gateway.config.keys.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
 from gateway.config.kinds import DocumentModels
-from gateway.config.networks import NetworkField, is_local
-from gateway.config.scalars import choice, format_value
-from gateway.config.tls_keys import TlsKeys
+from gateway.config.parsing.scalars import choice, format_value
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, fault
-from gateway.config.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
 from gateway.core.errors import Problem
 
 PORT: Final = 2575  # the IANA port for hl7

@@ -21,11 +21,10 @@ from drivers.hl7.sent_ids import IdUses, SentIds, is_addressed_to
 from drivers.hl7.wire.acks import Ack
 from drivers.hl7.wire.header import MessageHeader
 from drivers.hl7.wire.message import prepare_for_sending
-from gateway.aio.cancellation import CancelledAfterStoring
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.endpoint import STOPPING
-from gateway.aio.pump import CLOSED_BY_PEER, Pump
-from gateway.client.link_keys import tls_files
+from gateway.aio.tasks.cancellation import CancelledAfterStoring
+from gateway.aio.tasks.detached_worker import DetachedWorker
+from gateway.aio.transport.pump import CLOSED_BY_PEER, Pump
 from gateway.core.clock import Clock
 from gateway.core.document_transport import (
     AcknowledgementMatch,
@@ -34,6 +33,7 @@ from gateway.core.document_transport import (
     OutgoingDocument,
 )
 from gateway.core.errors import LinkError
+from gateway.kit.link_keys import tls_files
 
 _log = logging.getLogger("gateway.documents")
 

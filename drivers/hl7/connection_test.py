@@ -7,8 +7,8 @@ from typing import Final
 
 from drivers.hl7.config import Hl7Destination, Hl7Source
 from gateway.aio.connection_steps import client_tls, step_connect, step_listen
+from gateway.config.keys.web_client import PEER_KEYS
 from gateway.config.site import Site
-from gateway.config.web_client import PEER_KEYS
 from gateway.core.connection_test import Claim, ConnectionTest, Tester
 
 

@@ -9,8 +9,8 @@ from drivers.hl7.config import Hl7Destination as Hl7DestinationModel
 from drivers.hl7.connection import ReceiverConnection
 from drivers.hl7.wire.acks import read_application_ack
 from drivers.hl7.wire.header import read_header
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.environment import current_environment
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import AcknowledgementMatch, OutgoingDocument

@@ -1,4 +1,4 @@
-"""HL7 v2 messages as a document kind for the translation engine. See `core/document.py`."""
+"""HL7 v2 messages as a document kind for the translation engine. See `core/documents/document.py`."""
 
 from __future__ import annotations
 
@@ -37,13 +37,21 @@ from drivers.hl7.wire.message import (
     unescape,
 )
 from drivers.hl7.wire.path import FieldPath, parse_path, parse_wildcard_path
-from gateway.core.document import ABSENT, Absent, DocumentTooLargeError, Leaf, Select, ShownField, ShownPart
-from gateway.core.document_editing import Content, PathUse, SegmentUse, TextTemplate
-from gateway.core.document_outline import OutlineNode
-from gateway.core.document_subjects import Subject
-from gateway.core.document_values import PopulatedValue
-from gateway.core.orders import OrderedStep, PatientChange
-from gateway.core.patients import Admission
+from gateway.core.documents.document import (
+    ABSENT,
+    Absent,
+    DocumentTooLargeError,
+    Leaf,
+    Select,
+    ShownField,
+    ShownPart,
+)
+from gateway.core.documents.document_editing import Content, PathUse, SegmentUse, TextTemplate
+from gateway.core.documents.document_outline import OutlineNode
+from gateway.core.documents.document_subjects import Subject
+from gateway.core.documents.document_values import PopulatedValue
+from gateway.core.documents.orders import OrderedStep, PatientChange
+from gateway.core.documents.patients import Admission
 
 CHARACTER_SET: Final = "MSH-18"
 # Limit (HL7): Segments that a map's `each` selects, times the number of segment types in the message.

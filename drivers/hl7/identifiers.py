@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final, TypeAlias
 
 from drivers.hl7.wire.message import NULL, Message, unescape
-from gateway.core.clinical_identity import Identifier, OrderIdentity, PatientIdentity
+from gateway.core.documents.clinical_identity import Identifier, OrderIdentity, PatientIdentity
 
 # Limit (HL7): Numbers or names of a patient in one field.
 # Beyond: Further ones are forwarded, but do not identify the patient.

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from drivers.hl7.groups import SegmentGroups
 from drivers.hl7.wire.blocks import BLOCK_BYTES
 from drivers.hl7.wire.message import DELIMITER_FIELDS, NULL, unescape
-from gateway.core.document import ABSENT, Absent, Leaf
+from gateway.core.documents.document import ABSENT, Absent, Leaf
 
 _EACH: Final = "*"
 _PATH: Final = re.compile(

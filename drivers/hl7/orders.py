@@ -8,9 +8,9 @@ from typing import Any, Final, TypeAlias
 from drivers.hl7.conditions import read_condition
 from drivers.hl7.identifiers import IdentifierReader
 from drivers.hl7.wire.message import Message, parse
-from gateway.core.clinical_identity import Match
-from gateway.core.document import DocumentKind
-from gateway.core.orders import OrderControl, OrderedStep
+from gateway.core.documents.clinical_identity import Match
+from gateway.core.documents.document import DocumentKind
+from gateway.core.documents.orders import OrderControl, OrderedStep
 
 TYPES: Final = frozenset({"ORM", "OMG", "OMI"})
 CONTROLS: Final[Mapping[str, OrderControl]] = {

@@ -1,4 +1,4 @@
-"""The fields of a message as a tree, for the preview of edits. See `core/document_outline.py`."""
+"""The fields of a message as a tree, for the preview of edits. See `core/documents/document_outline.py`."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections import Counter
 
 from drivers.hl7.wire.field_names import FIELDS, SEGMENTS
 from drivers.hl7.wire.message import parse
-from gateway.core.document_editing import Content
-from gateway.core.document_outline import OutlineNode, check_outline_size
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.document_outline import OutlineNode, check_outline_size
 
 
 def outline_message(content: Content) -> tuple[OutlineNode, ...]:

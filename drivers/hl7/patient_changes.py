@@ -9,7 +9,7 @@ from drivers.hl7.conditions import read_condition
 from drivers.hl7.identifiers import IdentifierReader, Segments
 from drivers.hl7.subjects import MERGES, MOVES, first_segments, split_groups
 from drivers.hl7.wire.message import Message
-from gateway.core.orders import PatientChange, PatientEvent
+from gateway.core.documents.orders import PatientChange, PatientEvent
 
 _EVENTS: Final = {
     **dict.fromkeys(("A01", "A04", "A05", "A28"), PatientEvent.REGISTER),

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.document import DocumentKind
 from gateway.core.document_transport import MakeDestination, MakeSource
+from gateway.core.documents.document import DocumentKind
 from gateway.core.plugin import DriverPlugin
 from gateway.core.validation import Validate
 
 if TYPE_CHECKING:
     import click
 
-    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DocumentModels
     from gateway.core.connection_test import Tester
+    from gateway.kit.simulate.site import SiteSimulator
 
 
 class Hl7Plugin(DriverPlugin):

@@ -36,21 +36,21 @@ validation: # gateway validate hl7
   other data types, codes from other tables, lengths other than that of MSH-10: {status: todo, why: "not checked"}
 
 routing:
-  by type, control id, sender and any field, however the message was saved (MLLP frame, byte order mark, line endings, other character sets): {status: done, proof: [tests/features/documents/test_fields.py, tests/system/test_documents.py]}
-  several messages in one file, including batches: {status: done, how: "split into single messages if the source sets `split`", proof: [tests/features/documents/test_split_files.py]}
+  by type, control id, sender and any field, however the message was saved (MLLP frame, byte order mark, line endings, other character sets): {status: done, proof: [tests/features/documents/test_fields.py, tests/system/documents/test_documents.py]}
+  several messages in one file, including batches: {status: done, how: "split into single messages if the source sets `split`", proof: [tests/features/documents/delivery/test_split_files.py]}
 
 http: # "HL7 over HTTP", the specification of the HAPI project
   "source: status codes, content types, character sets, batches, chunked and compressed bodies, keep-alive": {status: done, proof: &http_source [tests/drivers/hl7/test_hl7_http_source.py]}
   "source: TLS, Basic and bearer authentication, stalled clients, the shared memory budget; curl as a client": {status: done, proof: *http_source}
   "destination: acknowledgements, error statuses, UTF-8, mutual TLS, renewed credentials, probe": {status: done, proof: [tests/drivers/hl7/test_hl7_http_destination.py]}
-  HAPI as sender and receiver, with network faults and kill -9: {status: done, proof: [tests/system/test_mllp_hapi.py]}
-  routes by the sender's address, after kill -9 and on replay: {status: done, proof: [tests/system/test_envelope_routes.py]}
+  HAPI as sender and receiver, with network faults and kill -9: {status: done, proof: [tests/system/documents/test_mllp_hapi.py]}
+  routes by the sender's address, after kill -9 and on replay: {status: done, proof: [tests/system/documents/test_envelope_routes.py]}
   the XML encoding, message signatures, several logins or sources on one port: {status: todo, why: "not implemented"}
   a destination honours Retry-After: {status: todo, why: "it retries with the usual backoff of up to 60 s"}
 
 transport:
   MLLP frames in any segmentation, with noise between them or without the last byte: {status: done, proof: &mllp [tests/drivers/hl7/wire/test_mllp.py]}
-  oversized, non-MLLP or truncated input closes the connection and is logged: {status: done, proof: [tests/drivers/hl7/wire/test_mllp.py, tests/system/test_mllp.py]}
+  oversized, non-MLLP or truncated input closes the connection and is logged: {status: done, proof: [tests/drivers/hl7/wire/test_mllp.py, tests/system/documents/test_mllp.py]}
   large batches do not stall scans, and read-ahead has a byte budget: {status: done, proof: [tests/drivers/hl7/test_hl7_large_input.py]}
   a message with attachments is translated up to 64 MiB, or rejected at the source: {status: done, proof: [tests/features/documents/test_large_documents.py]}
   translating or sending a message above 20 MB never blocks the event loop for 50 ms: {status: todo, why: "copying an attachment and encoding it as JSON are each a single blocking call, about 2 ms per MB"}
@@ -67,20 +67,20 @@ transport:
   a constant control id with errors only and no CA: {status: todo, why: "each message waits up to `timeout` for the previous message"}
   reloading `keep` or `max` does not lose a late rejection: {status: done, proof: *late}
   application acknowledgements at a source are matched after a restart: {status: todo, why: "sent control ids are kept in memory only"}
-  a message that got CA is not resent after a stop or reload: {status: done, proof: [tests/system/test_mllp_commit_only.py, tests/features/documents/test_stop_with_open_confirmations.py]}
+  a message that got CA is not resent after a stop or reload: {status: done, proof: [tests/system/documents/test_mllp_commit_only.py, tests/features/documents/delivery/test_stop_with_open_confirmations.py]}
   a message that can still get a late rejection is not resent after a crash: {status: todo, why: "the queue does not persist the CA"}
   merges of a patient or an account with itself are rejected: {status: done, proof: *answers}
   receivers that are slow, unresponsive or disconnected, or that acknowledge a different message: {status: done, proof: [tests/drivers/hl7/test_hl7_destination.py]}
   a message that the receiver rejects is dead-lettered, or blocks the queue: {status: done, proof: [tests/features/documents/test_document_rejections.py]}
-  no acknowledged message is lost or duplicated on kill -9, with the hl7 package's client and server: {status: done, proof: [tests/system/test_mllp.py]}
-  hl7, hl7apy, @medplum/hl7 (original and enhanced mode), node-hl7-client and node-hl7-server as senders and receivers: {status: done, proof: &peers [tests/system/test_mllp_peers.py]}
-  HAPI HL7v2 as sender and receiver, including `ack_mode`, late rejections, an empty MSA-2 and queries: {status: done, proof: [tests/system/test_mllp_hapi.py]}
-  all of these peers over connections with disconnects, delay and loss, with kill -9 of the gateway: {status: done, proof: [tests/system/test_mllp_peers.py, tests/system/test_mllp_hapi.py]}
-  ninety vendor messages are forwarded byte for byte; Wireshark decodes them and all acknowledgements: {status: done, proof: &whole [tests/system/test_mllp_messages.py]}
+  no acknowledged message is lost or duplicated on kill -9, with the hl7 package's client and server: {status: done, proof: [tests/system/documents/test_mllp.py]}
+  hl7, hl7apy, @medplum/hl7 (original and enhanced mode), node-hl7-client and node-hl7-server as senders and receivers: {status: done, proof: &peers [tests/system/documents/test_mllp_peers.py]}
+  HAPI HL7v2 as sender and receiver, including `ack_mode`, late rejections, an empty MSA-2 and queries: {status: done, proof: [tests/system/documents/test_mllp_hapi.py]}
+  all of these peers over connections with disconnects, delay and loss, with kill -9 of the gateway: {status: done, proof: [tests/system/documents/test_mllp_peers.py, tests/system/documents/test_mllp_hapi.py]}
+  ninety vendor messages are forwarded byte for byte; Wireshark decodes them and all acknowledgements: {status: done, proof: &whole [tests/system/documents/test_mllp_messages.py]}
   resending a message with `gateway journal replay`: {status: done, proof: *whole}
-  a batch interrupted by a stop arrives complete when it is resent: {status: done, proof: [tests/system/test_mllp.py]}
+  a batch interrupted by a stop arrives complete when it is resent: {status: done, proof: [tests/system/documents/test_mllp.py]}
   probe, simulated monitor and receiver: {status: done, proof: [tests/drivers/hl7/tools/test_hl7_tools.py]}
-  edits change only the named fields of vendor messages, and an edited control id is acknowledged: {status: done, proof: [tests/drivers/hl7/test_hl7_editing.py, tests/drivers/hl7/test_hl7_editing_vendors.py, tests/system/test_hl7_edit_acknowledged.py]}
+  edits change only the named fields of vendor messages, and an edited control id is acknowledged: {status: done, proof: [tests/drivers/hl7/test_hl7_editing.py, tests/drivers/hl7/test_hl7_editing_vendors.py, tests/system/documents/test_hl7_edit_acknowledged.py]}
   an edit relates segments by the message structure, or fails: {status: done, proof: [tests/drivers/hl7/test_hl7_editing_groups.py]}
   maps relate segments in messages with the specimen first, or OBR before ORC: {status: done, proof: [tests/drivers/hl7/test_hl7_groups.py]}
   an edit selects before it writes, adds and joins segments, splits by order and extracts files: {status: done, proof: [tests/pipeline/edit/test_edit_reference.py, tests/drivers/hl7/test_hl7_editing_segments.py, tests/features/documents/test_edit_parts.py]}
@@ -88,5 +88,5 @@ transport:
   an edit joins a divided file of another format: {status: todo, why: "the message is dead-lettered; if the pieces differ in OBX-3, they count as separate files"}
   an edit reorders segments, or changes the delimiters: {status: todo, why: "only a map can do that"}
   mutual TLS: {status: done, proof: [tests/drivers/hl7/test_hl7_tls.py]}
-  no patient data in logs, status, metrics or lists, regardless of what messages and responses contain: {status: done, proof: [tests/system/test_privacy.py]}
-  several connections to one destination, each with a message in flight: {status: done, proof: [tests/features/documents/test_sender_concurrency.py, tests/drivers/hl7/test_hl7_destination.py]}
+  no patient data in logs, status, metrics or lists, regardless of what messages and responses contain: {status: done, proof: [tests/system/documents/test_privacy.py]}
+  several connections to one destination, each with a message in flight: {status: done, proof: [tests/features/documents/delivery/test_sender_concurrency.py, tests/drivers/hl7/test_hl7_destination.py]}

@@ -22,18 +22,18 @@ from drivers.hl7.wire.acks import (
     make_ack,
 )
 from drivers.hl7.wire.header import MessageHeader
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.environment import current_environment
-from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium
-from gateway.aio.pump import Owner
-from gateway.aio.read_ahead import ReadAheadBudget
+from gateway.aio.server.listener import Connection, EvictionPolicy, Limits, Listener, Medium
+from gateway.aio.server.read_ahead import ReadAheadBudget
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tls import TlsFileError, server_context
-from gateway.client.link_keys import tls_files
+from gateway.aio.transport.pump import Owner
 from gateway.config.document_models import SourceModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import DocumentIntake
 from gateway.core.errors import LinkError
-from gateway.core.peer_log import PeerLog
+from gateway.core.health.peer_log import PeerLog
+from gateway.kit.link_keys import tls_files
 
 _log = logging.getLogger("gateway.documents")
 

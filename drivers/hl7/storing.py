@@ -14,9 +14,9 @@ from drivers.hl7.frames import INLINE_BYTES_MAX, Inspected, PendingAcks, inspect
 from drivers.hl7.late_acks import is_power_of_ten, rejection_reason_of
 from drivers.hl7.wire.acks import Ack, ErrorDetail
 from drivers.hl7.wire.header import MessageHeader
-from gateway.aio.detached_worker import DetachedWorker
-from gateway.aio.pacing import Pacer
-from gateway.aio.read_ahead import ReadAheadBudget
+from gateway.aio.server.read_ahead import ReadAheadBudget
+from gateway.aio.tasks.detached_worker import DetachedWorker
+from gateway.aio.tasks.pacing import Pacer
 from gateway.core.document_transport import AcknowledgementIntake, DocumentIntake
 from gateway.core.errors import StorageError
 

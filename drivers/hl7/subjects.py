@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from drivers.hl7.identifiers import IdentifierReader, Segments
 from drivers.hl7.wire.blocks import with_short_fields
 from drivers.hl7.wire.message import parse
-from gateway.core.clinical_identity import Match, OrderIdentity
-from gateway.core.document_subjects import Subject, SubjectType
+from gateway.core.documents.clinical_identity import Match, OrderIdentity
+from gateway.core.documents.document_subjects import Subject, SubjectType
 
 MERGES: Final = frozenset({"A18", "A30", "A34", "A36", "A39", "A40", "A46", "A47"})
 """Events that retire a patient number (table 0003)."""

@@ -11,7 +11,7 @@ from functools import partial
 from types import MappingProxyType
 from typing import Final
 
-from gateway.core.document import ABSENT, Absent, Conversion
+from gateway.core.documents.document import ABSENT, Absent, Conversion
 
 _CODE, _TEXT, _SYSTEM = range(3)
 _TEN: Final = re.compile(r"(?<![\d.])10$")

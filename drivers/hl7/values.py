@@ -1,4 +1,4 @@
-"""The populated values of a message, down to subcomponents. See `core/document_values.py`."""
+"""The populated values of a message, down to subcomponents. See `core/documents/document_values.py`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from drivers.hl7.wire.message import DELIMITER_FIELDS, END, NULL, Message, escape, parse, unescape
-from gateway.core.document_values import PopulatedValue, Step
+from gateway.core.documents.document_values import PopulatedValue, Step
 
 
 def populated_values(data: bytes) -> Iterator[PopulatedValue]:

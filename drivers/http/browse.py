@@ -8,14 +8,14 @@ from drivers.http.credentials import Credentials
 from drivers.http.fetching import Fetcher
 from drivers.http.models import HttpDevice, HttpLink, HttpTag
 from drivers.http.webhook import Webhook
-from gateway.aio.pump import explain
-from gateway.client.browsing import raise_first, select
-from gateway.client.messages.listing import leaf_nodes
-from gateway.client.messages.paths import format_path
-from gateway.client.messages.payloads import decode_payload
-from gateway.client.messages.selection import Selector
+from gateway.aio.transport.pump import explain
 from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget
 from gateway.core.errors import LinkError
+from gateway.kit.browsing import raise_first, select
+from gateway.kit.messages.listing import leaf_nodes
+from gateway.kit.messages.paths import format_path
+from gateway.kit.messages.payloads import decode_payload
+from gateway.kit.messages.selection import Selector
 
 _REFRESH_NS: Final = 5 * 10**9  # the page asks every second, but many servers have a quota
 

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from typing import Final, cast
 
 from drivers.http.assemble import LinkParts
-from gateway.client.messages import dry_run
-from gateway.config.maps import RawData, Reading
+from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
+from gateway.kit.messages import dry_run
 
 MODEL: Final = {"driver": "http", "url": "http://127.0.0.1"}
 """Link settings for the site that runs the test cases. No connection is opened."""

@@ -6,8 +6,8 @@ import zlib
 from collections.abc import Mapping
 from typing import Final
 
-from gateway.client.messages.payloads import PayloadError
-from gateway.client.messages.selection import TooLargeError
+from gateway.kit.messages.payloads import PayloadError
+from gateway.kit.messages.selection import TooLargeError
 
 _ANY_HEADER_WINDOW_BITS: Final = 47  # gzip or zlib
 

@@ -9,14 +9,14 @@ from drivers.http.fetching import Fetcher
 from drivers.http.link_plan import DevicePlan, LinkPlan
 from drivers.http.models import HttpLink
 from gateway.aio.connection_steps import step_connect, step_listen
-from gateway.aio.pump import explain
-from gateway.client.browsing import raise_first
-from gateway.client.messages.dry_run import read_case
-from gateway.client.messages.payloads import PayloadError
-from gateway.config.web_client import PEER_KEYS
+from gateway.aio.transport.pump import explain
+from gateway.config.keys.web_client import PEER_KEYS
 from gateway.core.connection_test import ConnectionTest, Steps, Tester, no_claims
 from gateway.core.errors import LinkError
 from gateway.core.formatting import format_count
+from gateway.kit.browsing import raise_first
+from gateway.kit.messages.dry_run import read_case
+from gateway.kit.messages.payloads import PayloadError
 
 
 def _compile(test: ConnectionTest) -> LinkPlan:

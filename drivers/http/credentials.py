@@ -10,11 +10,11 @@ from typing import Final
 
 from drivers.http.models import HttpLink
 from gateway.aio.tls import TlsFiles, client_context, server_context
-from gateway.client.credential_files import CredentialFiles
-from gateway.client.link_keys import named_files
-from gateway.client.web_client import token_problems
-from gateway.config.web_client import SECRET_FILE_KEYS
+from gateway.config.keys.web_client import SECRET_FILE_KEYS
 from gateway.core.errors import Problem
+from gateway.kit.credential_files import CredentialFiles
+from gateway.kit.http.web_client import token_problems
+from gateway.kit.link_keys import named_files
 
 TOKEN_LENGTH_MIN: Final = 16  # of a webhook's token, so that it cannot be guessed
 

@@ -7,10 +7,10 @@ from typing import cast
 from drivers.http.assemble import LinkParts
 from drivers.http.models import HttpTag
 from drivers.http.read_only import ReadOnlyDriver
-from gateway.client.messages import dry_run
 from gateway.core.driver import CompiledLink, LinkDriver
 from gateway.core.explain_steps import Read, Step
 from gateway.core.point import Value
+from gateway.kit.messages import dry_run
 
 IS_SAMPLED = True
 """The last body may be newer than the tag's last scan."""

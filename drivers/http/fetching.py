@@ -11,12 +11,12 @@ from drivers.http.compression import decompress
 from drivers.http.credentials import Credentials
 from drivers.http.models import HttpLink
 from gateway.aio.http.client_session import HttpResponse
-from gateway.client.http_client import retry_after_s
-from gateway.client.line_queue import LineQueue
-from gateway.client.web_client import WebClient
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import LinkError
-from gateway.core.wire_counts import WireCounts
+from gateway.core.health.wire_counts import WireCounts
+from gateway.kit.http.http_client import retry_after_s
+from gateway.kit.http.web_client import WebClient
+from gateway.kit.line_queue import LineQueue
 
 # Limit (HTTP driver): Delay that a polled server can request with Retry-After.
 # Beyond: The request is repeated after this time.

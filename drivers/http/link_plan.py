@@ -11,16 +11,16 @@ import msgspec
 from drivers.http import loops
 from drivers.http.credentials import Credentials
 from drivers.http.models import HttpDevice, HttpLink
-from gateway.client.layouts import device_layout, scan_layouts
-from gateway.client.messages.models import message_problems
-from gateway.client.messages.reader import MessageReader
-from gateway.client.messages.selection import Router, Selector
-from gateway.config.loops import CommandOutput, TopicInput
+from gateway.config.resolve.loops import CommandOutput, TopicInput
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
-from gateway.core.line_load import Line, LineDemand
+from gateway.core.health.line_load import Line, LineDemand
 from gateway.core.point import Layout
+from gateway.kit.layouts import device_layout, scan_layouts
+from gateway.kit.messages.models import message_problems
+from gateway.kit.messages.reader import MessageReader
+from gateway.kit.messages.selection import Router, Selector
 
 
 class DevicePlan(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import cast
 
 from drivers.http.models import HttpDevice, HttpLink
-from gateway.config.loops import TopicInput, peer_name
+from gateway.config.resolve.loops import TopicInput, peer_name
 from gateway.config.site import DeviceSpec
 
 

@@ -9,17 +9,17 @@ from urllib.parse import quote, unquote
 
 from pydantic import AfterValidator, Field, WithJsonSchema
 
-from gateway.client.messages.models import FieldPath, MessageKeys, MessageTag, Scalars, format_where
-from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.certificate_keys import certificate_files, pair_problems
+from gateway.config.keys.networks import NetworkField, is_local
+from gateway.config.keys.web_address import PATH_SAFE
+from gateway.config.keys.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
 from gateway.config.kinds import DriverModels
 from gateway.config.models import Device, Link
-from gateway.config.networks import NetworkField, is_local
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, fault
-from gateway.config.web_address import PATH_SAFE
-from gateway.config.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
+from gateway.core.pair.duty import Output
+from gateway.kit.messages.models import FieldPath, MessageKeys, MessageTag, Scalars, format_where
 
 # Limit (HTTP driver): Body of a polled response or a webhook request, also after decompression.
 # Beyond: The poll fails; a webhook responds with status 413.

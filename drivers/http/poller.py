@@ -11,12 +11,7 @@ from drivers.http.fetching import Fetcher
 from drivers.http.link_plan import DevicePlan, LinkPlan
 from drivers.http.read_only import ReadOnlyDriver
 from gateway.aio.link_log import LinkLog
-from gateway.aio.pump import Traffic, explain
-from gateway.client.device_health import DeviceHealth
-from gateway.client.messages.payloads import PayloadError
-from gateway.client.messages.reader import AGE_UNKNOWN
-from gateway.client.messages.values import MISSING
-from gateway.client.polling import Polling, Reading
+from gateway.aio.transport.pump import Traffic, explain
 from gateway.core import quality as q
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -24,6 +19,11 @@ from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import LinkError
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
+from gateway.kit.device_health import DeviceHealth
+from gateway.kit.messages.payloads import PayloadError
+from gateway.kit.messages.reader import AGE_UNKNOWN
+from gateway.kit.messages.values import MISSING
+from gateway.kit.polling import Polling, Reading
 
 
 class Poller(ReadOnlyDriver):

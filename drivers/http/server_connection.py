@@ -8,10 +8,10 @@ from typing import Any, Final, NamedTuple, Protocol
 import msgspec
 
 from gateway.aio.http.server_session import BadRequestError, Event, Fields, RequestHead, ServerSession
-from gateway.aio.listener import Connection
-from gateway.core.admission import Phase
+from gateway.aio.server.listener import Connection
 from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.health.admission import Phase
 
 # Limit (HTTP driver): Request line and header fields of a webhook request.
 # Beyond: Status 431.
@@ -148,7 +148,7 @@ class ServerConnection:
         """Raise to close the connection, because a slow client occupies a slot that others need."""
         raise RemoteProtocolError(f"the request was not complete within {REQUEST_TIMEOUT_NS / 1e9:g} s")
 
-    # gateway.aio.pump.Owner
+    # gateway.aio.transport.pump.Owner
 
     def link_phase(self) -> Phase:
         """Return whether a request is in progress, for the listener's policy."""

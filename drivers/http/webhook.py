@@ -22,21 +22,21 @@ from drivers.http.read_only import ReadOnlyDriver
 from drivers.http.server_connection import Response, ServerConnection
 from gateway.aio.http.server_session import RequestHead
 from gateway.aio.link_report import link_report
-from gateway.aio.listener import EvictionPolicy, Limits, Listener, Medium
-from gateway.aio.pump import Traffic
-from gateway.client.browsing import raise_first
-from gateway.client.commit_acknowledger import CommitAcknowledger
-from gateway.client.ignored_input import IgnoredInput
-from gateway.client.messages.payloads import PayloadError
-from gateway.client.messages.pushing_device import PushingDevice
-from gateway.client.messages.selection import TooLargeError
-from gateway.config.scalars import clip
+from gateway.aio.server.listener import EvictionPolicy, Limits, Listener, Medium
+from gateway.aio.transport.pump import Traffic
+from gateway.config.parsing.scalars import clip
 from gateway.core.bounded import Level
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.driver import CompiledLink, LinkReport, LinkState
+from gateway.core.health.wire_counts import WireCounts
 from gateway.core.ports import Receipt, Sink
-from gateway.core.token_bucket import TokenBucket
-from gateway.core.wire_counts import WireCounts
+from gateway.core.timing.token_bucket import TokenBucket
+from gateway.kit.browsing import raise_first
+from gateway.kit.commit_acknowledger import CommitAcknowledger
+from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.messages.payloads import PayloadError
+from gateway.kit.messages.pushing_device import PushingDevice
+from gateway.kit.messages.selection import TooLargeError
 
 # Limit (HTTP driver): Time that a webhook request waits for its values to reach the disk.
 # Beyond: Status 503, with Retry-After. The values may be stored twice.

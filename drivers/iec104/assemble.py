@@ -9,13 +9,13 @@ from typing import Final
 
 import msgspec
 
-from drivers.iec104.command import COMMANDS, SELECTIONS, Executor, StationCommands, Target
 from drivers.iec104.config import Iec104Device
-from drivers.iec104.connection import Connection
-from drivers.iec104.device import Device, PollSettings
-from drivers.iec104.driver import Iec104Driver
-from drivers.iec104.intake import Intake
 from drivers.iec104.link import Iec104Link
+from drivers.iec104.polling.command import COMMANDS, SELECTIONS, Executor, StationCommands, Target
+from drivers.iec104.polling.connection import Connection
+from drivers.iec104.polling.device import Device, PollSettings
+from drivers.iec104.polling.driver import Iec104Driver
+from drivers.iec104.polling.intake import Intake
 from drivers.iec104.tag import Iec104Tag
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.describe import describe_for_frame_log
@@ -23,9 +23,7 @@ from drivers.iec104.wire.elements import Freeze
 from drivers.iec104.wire.session import Role, Session
 from drivers.iec104.wire.settings import Acknowledgement
 from gateway.aio.endpoint import Endpoint, RestoredWhen
-from gateway.aio.tcp import TcpOpener
-from gateway.client.commands import CommandExecutor
-from gateway.client.link_keys import backoff_of, limits_of, open_tls
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.values import HostPort, duration_text
 from gateway.core.clock import Clock
@@ -34,7 +32,9 @@ from gateway.core.formatting import first_few, format_count
 from gateway.core.frames import FrameLog
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-from gateway.pipeline.flow.report import deadband_of
+from gateway.kit.link_keys import backoff_of, limits_of, open_tls
+from gateway.kit.writes.commands import CommandExecutor
+from gateway.pipeline.flow.reporting.report import deadband_of
 
 _FREEZES: Final = {
     "none": Freeze.READ,

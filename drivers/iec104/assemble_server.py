@@ -9,22 +9,28 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from drivers.iec104.centre import Client
-from drivers.iec104.requests import Policy, ServerState
-from drivers.iec104.served import Send, ServedObject, ServedStation, event_type_of, type_without_timestamp
-from drivers.iec104.server import Iec104Server
 from drivers.iec104.server_link import Iec104Exposed, Iec104Exposure, Iec104ServerLink
+from drivers.iec104.serving.centre import Client
+from drivers.iec104.serving.requests import Policy, ServerState
+from drivers.iec104.serving.served import (
+    Send,
+    ServedObject,
+    ServedStation,
+    event_type_of,
+    type_without_timestamp,
+)
+from drivers.iec104.serving.server import Iec104Server
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
-from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium
-from gateway.client.link_keys import open_tls, tls_files
-from gateway.client.served_columns import columns_by_name, served_columns, stale_after
+from gateway.aio.server.listener import Connection, EvictionPolicy, Limits, Listener, Medium
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
+from gateway.kit.link_keys import open_tls, tls_files
+from gateway.kit.served_columns import columns_by_name, served_columns, stale_after
 
 _STATES: Final = frozenset({"single", "double", "step", "bitstring", "packed_single"})
 _TEXTS: Final = frozenset({ValueType.STRING, ValueType.BYTES})

@@ -11,10 +11,10 @@ from collections.abc import Callable
 from typing import Final
 
 from drivers.iec104.config import Iec104Device
-from drivers.iec104.driver import Iec104Driver
 from drivers.iec104.information import FAMILY_OF
 from drivers.iec104.link import Iec104Link
-from drivers.iec104.rejections import describe_inquiry_rejection
+from drivers.iec104.polling.driver import Iec104Driver
+from drivers.iec104.polling.rejections import describe_inquiry_rejection
 from drivers.iec104.tag import Iec104Tag
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import QCC_GENERAL, QOI_STATION, counter_interrogation
@@ -22,14 +22,14 @@ from drivers.iec104.wire.events import AcknowledgementDue, Event, NoResponse, Re
 from drivers.iec104.wire.session import Role, Session, State
 from drivers.iec104.wire.settings import Acknowledgement
 from drivers.iec104.wire.terms import Cause, TypeId
-from gateway.aio.pump import Pump
-from gateway.aio.tcp import TcpOpener
-from gateway.client.browsing import PointDescription, PointKey, ReportedPoints, raise_first
-from gateway.client.link_keys import open_tls
-from gateway.client.one_shot import close_once, open_once
+from gateway.aio.transport.pump import Pump
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
+from gateway.kit.browsing import PointDescription, PointKey, ReportedPoints, raise_first
+from gateway.kit.link_keys import open_tls
+from gateway.kit.one_shot import close_once, open_once
 
 INTERROGATE_NS: Final = 30_000_000_000  # pause between interrogations while the page is open
 RECONNECT_NS: Final = 5_000_000_000  # minimum interval between connections of the browser's own

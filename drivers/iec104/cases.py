@@ -10,7 +10,7 @@ from typing import Final
 from drivers.iec104.assemble import LinkParts
 from drivers.iec104.explain import read_steps, write_steps
 from drivers.iec104.tag import Iec104Tag, object_address
-from gateway.config.maps import RawData, Reading
+from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 

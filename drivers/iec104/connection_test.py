@@ -18,7 +18,7 @@ from gateway.aio.connection_steps import (
     raw_connection,
     step_listen,
 )
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.config.site import Site
 from gateway.core.connection_test import WAIT_S, Claim, ConnectionTest, Tester
 from gateway.core.errors import LinkError

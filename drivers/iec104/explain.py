@@ -9,22 +9,22 @@ import struct
 import time
 
 from drivers.iec104.assemble import LinkParts, StationParts, write_targets
-from drivers.iec104.command import elements
 from drivers.iec104.config import Iec104Device
 from drivers.iec104.information import TIMED
 from drivers.iec104.link import Iec104Link
+from drivers.iec104.polling.command import elements
 from drivers.iec104.tag import Iec104Tag
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.describe import describe_asdu
 from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import TYPE_NAMES, Cause
-from gateway.client.link_keys import limits_of
 from gateway.core.driver import CompiledLink, LinkDriver
 from gateway.core.explain_steps import Read, Step
 from gateway.core.limit import apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import describe
+from gateway.kit.link_keys import limits_of
 
 
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:

@@ -14,15 +14,15 @@ from pydantic import Field, PlainValidator, ValidationInfo, WithJsonSchema
 from drivers.iec104.timestamps import parse_zone
 from drivers.iec104.wire.asdu import Codec, Sizes
 from drivers.iec104.wire.settings import WINDOW_MAX, Acknowledgement, Settings
-from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.form_hints import SECURITY, FormHints
+from gateway.config.keys.certificate_keys import certificate_files, pair_problems
+from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import Model, defaults
 from gateway.config.models import Device, Link
-from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import Duration, FileRef, HostPort, Text, duration_text, fault, host_port
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
+from gateway.core.pair.duty import Output
 
 PORT: Final = 2404  # IANA iec-104
 PORT_TLS: Final = 19998  # as used by lib60870 and in the manuals of several devices

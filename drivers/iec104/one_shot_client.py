@@ -15,12 +15,12 @@ from drivers.iec104.wire.events import Event, Ignored, NoResponse, Received, Sta
 from drivers.iec104.wire.session import Role, Session
 from drivers.iec104.wire.settings import Acknowledgement
 from drivers.iec104.wire.terms import Cause, TypeId
-from gateway.aio.pump import Pump
-from gateway.aio.tcp import TcpOpener
-from gateway.client.one_shot import close_once, open_once
+from gateway.aio.transport.pump import Pump
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
-from gateway.core.transfer_time import SLOWEST_BYTES_PER_S
+from gateway.core.timing.transfer_time import SLOWEST_BYTES_PER_S
+from gateway.kit.one_shot import close_once, open_once
 
 RECEIVED_MAX: Final = 100_000  # limit on unread ASDUs; exceeding it closes the connection
 # Limit (IEC 104): Duration of one `gateway probe` request, plus one second for every 50 bytes of a file.
@@ -124,7 +124,7 @@ class OneShotClient:
             raise LinkError(f"{self.address}: {item}")
         return item
 
-    # gateway.aio.pump.Owner
+    # gateway.aio.transport.pump.Owner
 
     def link_up(self) -> None:
         """Start the session and request data transfer."""

@@ -12,10 +12,10 @@ from gateway.core.validation import Validate
 if TYPE_CHECKING:
     import click
 
-    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
     from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
+    from gateway.kit.simulate.site import SiteSimulator
 
 
 class Iec104Plugin(DriverPlugin):

@@ -27,7 +27,7 @@ connection:
   the session's caller decides when frames are acknowledged, and is warned when t2 expires: {status: done, proof: *session}
   ASDUs that precede invalid data are still delivered: {status: done, proof: *session}
   disconnects and delays cause no loss or reordering, and only unacknowledged data is resent: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_link.py]}
-  mutual TLS: {status: done, how: "with c104 as the station, which rejects clients without a certificate", proof: &probe [tests/drivers/iec104/test_iec104_probe.py]}
+  mutual TLS: {status: done, how: "with c104 as the station, which rejects clients without a certificate", proof: &probe [tests/drivers/iec104/serving/test_iec104_probe.py]}
   IEC 62351-3 rules on renegotiation, revocation and cipher suites: {status: todo, why: "that standard is not freely available and was not read. The gateway uses TLS 1.2 or later, with the cipher suites of the system's OpenSSL"}
 
 asdu:
@@ -46,7 +46,7 @@ asdu:
   types 17 to 19, 104, 106: {status: done, how: "104 does not use them; scapy decodes them", proof: *scapy}
   other types: {status: done, how: "kept as raw octets", proof: *asdu}
   all causes of transmission: {status: done, how: "the names follow Wireshark 4.0; every number from 0 to 63 is preserved", proof: *asdu}
-  permitted cause and number of objects in a request: {status: done, how: "the codec decodes and encodes every combination; the server responds to invalid ones with the matching negative cause", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_requests.py]}
+  permitted cause and number of objects in a request: {status: done, how: "the codec decodes and encodes every combination; the server responds to invalid ones with the matching negative cause", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/serving/test_iec104_requests.py]}
   an ASDU with a wrong length is logged and acknowledged, and affects nothing else: {status: done, how: "as client and as server", proof: [tests/drivers/iec104/test_iec104_asdu.py, &doubtful tests/drivers/iec104/test_iec104_doubtful.py, tests/drivers/iec104/test_iec104_controlled.py]}
   arbitrary octets: {status: done, how: "in bounded time and memory", proof: [tests/drivers/iec104/wire/test_iec104_fuzz.py, tests/drivers/iec104/test_iec104_any.py]}
   NaN with a payload: {status: todo, why: "a signalling NaN is decoded as a quiet NaN, which changes its octets"}
@@ -57,7 +57,7 @@ time:
   a year above 99, as one captured device sends it: {status: done, how: "shown as received, and not converted to a calendar time", proof: [tests/drivers/iec104/wire/test_iec104_timetag.py]}
 
 controlling station:
-  value, quality and time of every type: {status: done, how: "a driver with a journal, connected to c104", proof: [tests/drivers/iec104/test_iec104_information.py, tests/drivers/iec104/test_iec104_zone.py, &c104driver tests/drivers/iec104/test_iec104_driver_interop.py]}
+  value, quality and time of every type: {status: done, how: "a driver with a journal, connected to c104", proof: [tests/drivers/iec104/test_iec104_information.py, tests/drivers/iec104/test_iec104_zone.py, &c104driver tests/drivers/iec104/polling/test_iec104_driver_interop.py]}
   interrogation after each connection and initialisation, periodically, and by group: {status: done, proof: &driver [tests/drivers/iec104/test_iec104_driver.py]}
   an event during an interrogation is newer than the interrogated value: {status: done, proof: *driver}
   points missing from a complete interrogation become bad; points missing from an incomplete one do not: {status: done, proof: [*doubtful]}
@@ -67,7 +67,7 @@ controlling station:
   direct and select-before-operate commands, termination, read-back, limits, late responses: {status: done, proof: [tests/drivers/iec104/test_iec104_commands.py, *c104driver]}
   "`acknowledge: received`": {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_storms.py]}
   frames are acknowledged once they are on disk; a slow journal stops data transfer: {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_storms.py]}
-  disconnects, slow disks and crashes lose or reorder no event, and only unacknowledged events are duplicated: {status: done, how: "200 seeds in virtual time, or any number with --fuzz; another test kills the real gateway", proof: [tests/drivers/iec104/test_iec104_storms.py, tests/system/test_iec104_stations.py]}
+  disconnects, slow disks and crashes lose or reorder no event, and only unacknowledged events are duplicated: {status: done, how: "200 seeds in virtual time, or any number with --fuzz; another test kills the real gateway", proof: [tests/drivers/iec104/test_iec104_storms.py, tests/system/protocols/test_iec104_stations.py]}
   20,000 spontaneous values, none lost: {status: done, proof: [*c104driver]}
   redundancy groups, several hosts: {status: done, how: "in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py, tests/drivers/iec104/test_iec104_storms.py]}
   redundancy groups with a third-party station: {status: todo, why: "c104 does not support redundancy groups as a station"}
@@ -76,7 +76,7 @@ controlling station:
   periodic values within the deadband are not repeated: {status: done, proof: *driver}
   test, reset process, read and parameters with `gateway probe iec104`: {status: done, how: "for parameters only the frames are checked, because c104 does not accept parameters", proof: *probe}
   finding tags in the console: {status: done, how: "against c104; events are not acknowledged", proof: [tests/drivers/iec104/test_iec104_browse.py]}
-  fetching files with `gateway probe iec104`: {status: done, how: "from the gateway's own server; the octets match a published trace", proof: [tests/drivers/iec104/wire/test_iec104_files.py, tests/drivers/iec104/test_iec104_probe.py]}
+  fetching files with `gateway probe iec104`: {status: done, how: "from the gateway's own server; the octets match a published trace", proof: [tests/drivers/iec104/wire/test_iec104_files.py, tests/drivers/iec104/serving/test_iec104_probe.py]}
   sending files with `gateway probe iec104`: {status: done, how: "to the gateway's own server, using the same message sequence as lib60870-C", proof: *probe}
   sending files to a third-party station: {status: todo, why: "c104 does not accept files"}
   query log with `gateway probe iec104`: {status: done, how: "sent to the gateway's own server; an ordinary file transfer follows", proof: *files}
@@ -91,7 +91,7 @@ diagnosis:
   stations simulated from a configuration: {status: done, proof: [tests/drivers/iec104/test_iec104_simulate.py]}
 
 controlled station:
-  any point as an information object; events have a time tag, responses do not: {status: done, how: "c104 receives every type", proof: &c104server [tests/system/test_iec104_server.py]}
+  any point as an information object; events have a time tag, responses do not: {status: done, how: "c104 receives every type", proof: &c104server [tests/system/protocols/test_iec104_server.py]}
   spontaneous, cyclic, background scan, on request: {status: done, proof: &served [tests/drivers/iec104/test_iec104_controlled.py]}
   return information caused by a remote command (cause 11): {status: done, how: "for the first change within 10 s", proof: *served}
   return information caused by a local command (cause 12): {status: todo, why: "sent with cause 3"}
@@ -107,7 +107,7 @@ controlled station:
   read, test command, end of initialisation: {status: done, proof: *served}
   clock synchronisation: {status: done, how: "rejected, or confirmed without setting the gateway's clock", proof: *served}
   reset process: {status: done, how: "rejected, or accepted with qualifier 1", proof: *served}
-  direct and select-before-operate commands of every type, confirmed with the device's result: {status: done, proof: [tests/system/test_iec104_server.py, tests/drivers/iec104/test_iec104_controlled_commands.py]}
+  direct and select-before-operate commands of every type, confirmed with the device's result: {status: done, proof: [tests/system/protocols/test_iec104_server.py, tests/drivers/iec104/test_iec104_controlled_commands.py]}
   selection timeout, deactivation, selections end with their connection: {status: done, proof: &commands [tests/drivers/iec104/test_iec104_controlled_commands.py]}
   pulses of single commands, steps, objects that are only commands: {status: done, how: "passed on or rejected", proof: [tests/drivers/iec104/test_iec104_operations.py]}
   QL, QU above 3, QU of double and step commands: {status: todo, why: "accepted and ignored: the tag's configuration applies instead"}
@@ -117,10 +117,10 @@ controlled station:
   which connection is closed when two in a group are started: {status: todo, why: "the gateway closes the older connection. The standard was not available; lib60870 stops the older connection and keeps it open"}
   mutual TLS: {status: done, proof: *c104server}
   IEC 62351-3 session resumption and renegotiation, revocation lists: {status: todo, why: "the behaviour is that of Python's ssl module"}
-  thresholds for measured values (110 to 113): {status: done, how: "sets a deadband for one group until the gateway restarts; kinds and qualifiers follow lib60870-C, and Wireshark decodes the responses", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_event_encoder.py]}
+  thresholds for measured values (110 to 113): {status: done, how: "sets a deadband for one group until the gateway restarts; kinds and qualifiers follow lib60870-C, and Wireshark decodes the responses", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/serving/test_iec104_event_encoder.py]}
   smoothing factor, low and high limit (110 to 112): {status: todo, why: "stored and confirmed as not in operation (POP); they have no effect"}
   parameters with separate addresses, in interrogations, for periodic transmission (113): {status: todo, why: "a parameter has the address of its measured value, because no peer was seen to use other addresses; periodic transmission is rejected, because the configuration defines it"}
-  files that clients fetch (120 to 125): {status: done, how: "tested with the gateway's own client; the octets match a published trace", proof: [tests/drivers/iec104/wire/test_iec104_filing.py, &served_files tests/drivers/iec104/test_iec104_controlled_files.py]}
+  files that clients fetch (120 to 125): {status: done, how: "tested with the gateway's own client; the octets match a published trace", proof: [tests/drivers/iec104/wire/test_iec104_filing.py, &served_files tests/drivers/iec104/serving/test_iec104_controlled_files.py]}
   directory (126): {status: done, how: "request and response use cause 5 and the last file is marked, as in stations based on lib60870-C; Wireshark decodes only the header", proof: [*served_files]}
   files that clients send: {status: done, how: "stored in one folder with a limit, and confirmed once they are on disk; tested with the gateway's own client, using the same message sequence as lib60870-C", proof: [*served_files]}
   query log (127): {status: done, how: "returns what changed in a folder within a given period; tested with the gateway's own client, because no peer sends the request", proof: [*served_files]}

@@ -14,16 +14,16 @@ from drivers.iec104.config import COMMON_ADDRESS_MAX, COUNTER_GROUPS, GROUPS
 from drivers.iec104.information import SWITCHES
 from drivers.iec104.link import PORT, PORT_TLS, ProtocolParameters
 from drivers.iec104.tag import Information, ObjectAddress
-from gateway.config.certificate_keys import CERTIFICATE_KEYS, certificate_files, server_problems
 from gateway.config.form_hints import CLIENTS, FormHints
+from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS, certificate_files, server_problems
+from gateway.config.keys.networks import Network, NetworkField
 from gateway.config.model import Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
-from gateway.config.networks import Network, NetworkField
 from gateway.config.values import Duration, FileRef, HostPort, Size, host_port
-from gateway.core.conversion import WireForm
+from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
-from gateway.core.served_table import Span
+from gateway.core.values.conversion import WireForm
 
 CONNECTIONS_MAX: Final = 256
 CLIENTS_MAX: Final = 16  # client groups; each has its own position in the journal

@@ -9,9 +9,9 @@ from drivers.iec104.wire import apci
 from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.describe import describe_frame
 from drivers.iec104.wire.terms import APDU_LENGTH_MAX, APDU_LENGTH_MIN, CAUSE_NAMES, TYPE_NAMES
+from gateway.core.encoding.hex_frames import finding_from_error, hex_lines
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.formatting import format_count
-from gateway.core.hex_frames import finding_from_error, hex_lines
 from gateway.core.validation import Finding, Verdict
 
 _CODEC: Final = Codec()

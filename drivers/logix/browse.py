@@ -18,13 +18,13 @@ from drivers.logix.wire.paths import parse_tag
 from drivers.logix.wire.status import CipError
 from drivers.logix.wire.templates import Template
 from drivers.logix.wire.types import BY_CODE, DWORD, SHORT_STRING, type_name
-from gateway.aio.pump import explain
-from gateway.client.browsing import select
-from gateway.config.scalars import did_you_mean
+from gateway.aio.transport.pump import explain
+from gateway.config.parsing.scalars import did_you_mean
 from gateway.core import quality as q
 from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
+from gateway.kit.browsing import select
 
 _SHOWN_ELEMENTS: Final = 100  # a larger array has no value of its own in a list, only its elements do
 _LIST_NS: Final = 10 * 10**9  # how long the page reuses a tag list

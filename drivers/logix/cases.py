@@ -7,7 +7,7 @@ from typing import Final, cast
 
 from drivers.logix import explain
 from drivers.logix.link_plan import LinkPlan
-from gateway.config.maps import RawData, Reading
+from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 

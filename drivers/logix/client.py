@@ -15,7 +15,7 @@ from drivers.logix.wire import messages
 from drivers.logix.wire.messages import ConnectionRequest, Identity, Reply
 from drivers.logix.wire.status import PARTIAL, CipError, describe
 from drivers.logix.wire.types import split_type
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.core.errors import LinkError, RemoteProtocolError
 
 # Limit (Logix): The data of one tag. A controller allows no larger tag.

@@ -16,16 +16,16 @@ from drivers.logix.variable import Variable
 from drivers.logix.wire.status import CipError
 from drivers.logix.wire.types import BY_NAME
 from drivers.logix.wire.values import nest, numbers
-from gateway.aio.waiting import wait_at_most
-from gateway.client.commands import command_bounds
-from gateway.client.line_queue import LineQueue
-from gateway.client.link_keys import backoff_of
-from gateway.client.polled_controller import KEEP_ALIVE_S, PolledController
-from gateway.client.write_outcome import Sending, WriteError
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.point import Value
 from gateway.core.ports import Sink
+from gateway.kit.line_queue import LineQueue
+from gateway.kit.link_keys import backoff_of
+from gateway.kit.polled_controller import KEEP_ALIVE_S, PolledController
+from gateway.kit.writes.commands import command_bounds
+from gateway.kit.writes.write_outcome import Sending, WriteError
 
 COMMANDS, SELECTIONS = command_bounds("logix", "controllers")
 MODE_NS: Final = 1_000_000_000  # how long the controller's mode is cached

@@ -10,16 +10,16 @@ from drivers.logix.models import LogixTag
 from drivers.logix.packets import plan_packets, plan_reads
 from drivers.logix.variable import Variable
 from drivers.logix.wire.messages import LARGE_BYTES
-from gateway.client.layouts import scan_layouts
-from gateway.client.link_keys import limits_of
-from gateway.config.device_tags import per_template
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.tag import Write
+from gateway.config.tags.device_tags import per_template
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
+from gateway.core.health.line_load import LineDemand
 from gateway.core.limit import Limit
-from gateway.core.line_load import LineDemand
 from gateway.core.point import Layout
+from gateway.kit.layouts import scan_layouts
+from gateway.kit.link_keys import limits_of
 
 
 class Target(NamedTuple):

@@ -12,21 +12,21 @@ from drivers.logix.variable import STRUCTURES, DataType, Variable, parse_type
 from drivers.logix.wire.paths import TagPath, parse_route, parse_tag
 from drivers.logix.wire.types import BY_NAME
 from gateway.config.form_hints import NETWORK, FormHints
+from gateway.config.keys.reconnect import Reconnect
+from gateway.config.keys.value_keys import wide_encoding_problems
 from gateway.config.kinds import DriverModels
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
-from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.tag import Tag
-from gateway.config.value_keys import wide_encoding_problems
 from gateway.config.values import Duration, Host, HostPort, fault
 from gateway.core.dates import CountedDate
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
 from gateway.core.native_type import NativeType
 from gateway.core.outputs import ANY, part_of
+from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
-from gateway.core.raw_conversion import ValueForm, integers_of
+from gateway.core.values.raw_conversion import ValueForm, integers_of
 
 PORT: Final = 44818
 _DATES: Final = {"DT": CountedDate(unit_ns=1000), "LDT": CountedDate(unit_ns=1)}

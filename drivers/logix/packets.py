@@ -11,8 +11,8 @@ from drivers.logix.variable import Variable
 from drivers.logix.wire import messages
 from drivers.logix.wire.types import Atomic
 from drivers.logix.wire.values import Decode, InvalidValueError, clean_floats
-from gateway.client.reading import picker
 from gateway.core.point import Value
+from gateway.kit.reading import picker
 
 _REPLY_BYTES: Final = 4  # the header of a response; an error adds up to 4 bytes
 

@@ -16,10 +16,10 @@ from drivers.logix.wire.messages import Reply
 from drivers.logix.wire.status import EMBEDDED_ERROR, NOT_SUPPORTED, PARTIAL, TOO_LARGE, CipError
 from drivers.logix.wire.types import split_type
 from drivers.logix.wire.values import InvalidValueError
-from gateway.client.reading import Reading, Take
 from gateway.core import quality as q
 from gateway.core.clock import Clock
 from gateway.core.point import Value
+from gateway.kit.reading import Reading, Take
 
 TEMPLATE_RETRY_NS: Final = 10_000_000_000  # delay before a template that could not be read is requested again
 _UNCHECKED_NS: Final = 1_000_000_000  # how long structures wait for the check of their templates

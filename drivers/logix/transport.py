@@ -10,11 +10,11 @@ from typing import Final, cast
 from drivers.logix.wire.frames import format_frame
 from drivers.logix.wire.session import Session
 from gateway.aio.environment import current_environment
-from gateway.aio.pump import CLOSED_BY_PEER, Receiver, Traffic, explain
-from gateway.client.line_queue import LineQueue
+from gateway.aio.transport.pump import CLOSED_BY_PEER, Receiver, Traffic, explain
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.core.frames import FrameLog
+from gateway.kit.line_queue import LineQueue
 
 _FRAME_BYTES_MAX: Final = 24 + 0xFFFF
 

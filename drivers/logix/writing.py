@@ -13,9 +13,9 @@ from drivers.logix.wire import messages
 from drivers.logix.wire.status import PARTIAL
 from drivers.logix.wire.templates import Template
 from drivers.logix.wire.types import BY_CODE, BY_NAME, Atomic, split_type
-from gateway.core.float32 import SINGLE_OVER
+from gateway.core.encoding.float32 import SINGLE_OVER
+from gateway.core.encoding.text_codec import encode_text
 from gateway.core.point import Value
-from gateway.core.text_codec import encode_text
 
 
 def encode(variable: Variable, value: Value) -> bytes:

@@ -12,8 +12,7 @@ import msgspec
 
 from drivers.memory.store import ValueStore
 from gateway.aio.environment import current_environment
-from gateway.aio.waiting import wait_at_most
-from gateway.client.layouts import device_layout
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
@@ -22,11 +21,12 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.driver import DeviceReport, LinkReport, LinkState
 from gateway.core.errors import Problem, StorageError
-from gateway.core.late_inhibition import reject_if_inhibited
+from gateway.core.pair.late_inhibition import reject_if_inhibited
+from gateway.core.pair.shared_state import Absence, Confirm, Entries, Replacement
 from gateway.core.point import Value, ValueType
 from gateway.core.ports import Sink
 from gateway.core.quality import Quality
-from gateway.core.shared_state import Absence, Confirm, Entries, Replacement
+from gateway.kit.layouts import device_layout
 
 # Limit (Commands): Bytes of a string in a tag without a device.
 # Beyond: The command is rejected.

@@ -1,4 +1,4 @@
 """The Modbus driver: client and server over TCP, UDP, RTU and ASCII.
 
-Start with `plugin`; `planner` groups tags into requests, and `driver` polls them.
+Start with `plugin`; `planner` groups tags into requests, and `polling.driver` polls them.
 """

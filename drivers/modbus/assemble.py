@@ -10,32 +10,32 @@ from typing import Final
 import msgspec
 
 from drivers.modbus import planner, transport
-from drivers.modbus.adaptive_timeout import AdaptiveTimeout
-from drivers.modbus.device_scan import Device, Scan
-from drivers.modbus.driver import ModbusDriver
-from drivers.modbus.guarded_scan import GuardedScan
-from drivers.modbus.heartbeat import Heartbeat, WatchdogCounter
-from drivers.modbus.identify import IdentityInquiry
 from drivers.modbus.link import AUTO, NETWORK, SERIAL_FRAMING, ModbusLink
-from drivers.modbus.parallel import build_probe_reads
-from drivers.modbus.scan_parts import ScanCompiler, ScanParts, device_model, tag_model
+from drivers.modbus.polling.adaptive_timeout import AdaptiveTimeout
+from drivers.modbus.polling.device_scan import Device, Scan
+from drivers.modbus.polling.driver import ModbusDriver
+from drivers.modbus.polling.guarded_scan import GuardedScan
+from drivers.modbus.polling.heartbeat import Heartbeat, WatchdogCounter
+from drivers.modbus.polling.identify import IdentityInquiry
+from drivers.modbus.polling.parallel import build_probe_reads
+from drivers.modbus.polling.scan_parts import ScanCompiler, ScanParts, device_model, tag_model
+from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ADDRESS_COUNT
-from drivers.modbus.write_targets import WriteTargets
-from gateway.client.device_health import SharedLinkState
-from gateway.client.link_keys import open_tls
-from gateway.config.device_tags import filter_tags
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.config.tag import Tag
+from gateway.config.tags.device_tags import filter_tags
 from gateway.core.clock import Clock
 from gateway.core.driver import ScanCost
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-from gateway.pipeline.flow.schedule import staggered_start
+from gateway.kit.device_health import SharedLinkState
+from gateway.kit.link_keys import open_tls
+from gateway.pipeline.flow.scans.schedule import staggered_start
 
 TOGETHER_NS: Final = 200_000_000  # scans of one class that are due within this window may start together
 SECOND_HALF_NS: Final = (

@@ -12,9 +12,9 @@ import msgspec
 from drivers.modbus.decode import Decoder, compile_block
 from drivers.modbus.field import DataType, Family
 from drivers.modbus.link import SERIAL_FRAMING
-from drivers.modbus.register_map import RegisterMap, Served, overlap
-from drivers.modbus.server import Client, ModbusServer, Permission, ServedUnit
 from drivers.modbus.server_link import ModbusExposed, ModbusExposure, ModbusServerLink
+from drivers.modbus.serving.register_map import RegisterMap, Served, overlap
+from drivers.modbus.serving.server import Client, ModbusServer, Permission, ServedUnit
 from drivers.modbus.transport import line_timing
 from drivers.modbus.wire.line import ADDRESS_MAX, BROADCAST, Mode
 from drivers.modbus.wire.line_server import LineServer
@@ -22,15 +22,13 @@ from drivers.modbus.wire.line_server_session import LineServerSession
 from drivers.modbus.wire.pdu_identity import OBJECT_SIZE_MAX, Identity
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import UnknownUnit
-from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint
-from gateway.aio.listener import Connection, EvictionPolicy, Listener, Medium
-from gateway.aio.listener import Limits as ListenerLimits
-from gateway.aio.rs485 import make_rs485
-from gateway.aio.serial import SerialOpener
-from gateway.client.link_keys import open_tls, tls_files
-from gateway.client.served_columns import columns_by_name, stale_after
-from gateway.config.calculated import CalculatedTag
+from gateway.aio.server.listener import Connection, EvictionPolicy, Listener, Medium
+from gateway.aio.server.listener import Limits as ListenerLimits
+from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.transport.rs485 import make_rs485
+from gateway.aio.transport.serial import SerialOpener
+from gateway.config.resolve.calculated import CalculatedTag
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
@@ -38,6 +36,8 @@ from gateway.core.point import Layout, Point, ValueType
 from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
+from gateway.kit.link_keys import open_tls, tls_files
+from gateway.kit.served_columns import columns_by_name, stale_after
 
 _OPEN_TIMEOUT_S: Final = 5.0
 _PRODUCT: Final = "Edge Gateway"

@@ -10,17 +10,17 @@ import msgspec
 
 from drivers.modbus.address import Address, parse
 from drivers.modbus.assemble import LinkParts
-from drivers.modbus.guards import MISMATCH, Expectation, factor_address
-from drivers.modbus.output import Output, OutputWriter, Step
-from drivers.modbus.scan import BlockRead
-from drivers.modbus.scan_parts import ScanParts
+from drivers.modbus.polling.guards import MISMATCH, Expectation, factor_address
+from drivers.modbus.polling.output import Output, OutputWriter, Step
+from drivers.modbus.polling.scan import BlockRead
+from drivers.modbus.polling.scan_parts import ScanParts
+from drivers.modbus.polling.write import WriteTarget
+from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Response
 from drivers.modbus.wire.pdu import FunctionCode, Table
-from drivers.modbus.write import WriteTarget
-from drivers.modbus.write_targets import WriteTargets
 from gateway.aio.clock import SystemClock
-from gateway.config.maps import RawData, Reading
+from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core.command import Command, Outcome
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value

@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 from drivers.modbus import timestamps
 from drivers.modbus.field import SHAPES, DataType, Family, Field, OutOfRangeRule
 from drivers.modbus.scale import POWER_MAX, ScalePower, by_power
+from gateway.core.encoding.text_codec import codec_of
 from gateway.core.quality import BAD, GOOD, INVALID, OUT_OF_RANGE, UNCERTAIN, Quality
-from gateway.core.scale import Scale, ScaleTable
-from gateway.core.text_codec import codec_of
+from gateway.core.values.scale import Scale, ScaleTable
 
 NOT_A_VALUE: Final = BAD | INVALID
 UNCERTAIN_OUT_OF_RANGE: Final = UNCERTAIN | OUT_OF_RANGE

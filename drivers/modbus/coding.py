@@ -26,14 +26,14 @@ from drivers.modbus.field import Field as ValueField
 from drivers.modbus.scale import AnyScale, ScalePower
 from drivers.modbus.wire.pdu import ADDRESS_COUNT
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.value_keys import SCALE_FORMS, SCALE_SCHEMAS, EncodingKey, parse_number, parse_scale
 from gateway.config.model import Model
-from gateway.config.scalars import format_choices, format_value
-from gateway.config.value_keys import SCALE_FORMS, SCALE_SCHEMAS, EncodingKey, parse_number, parse_scale
+from gateway.config.parsing.scalars import format_choices, format_value
 from gateway.config.values import fault
+from gateway.core.encoding.text_codec import is_wide
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
-from gateway.core.scale import Scale, ScaleTable
-from gateway.core.text_codec import is_wide
+from gateway.core.values.scale import Scale, ScaleTable
 
 STRING_LENGTH_MAX: Final = 2 * STRING_REGISTERS_MAX  # characters
 _DATA_TYPES: Final = {kind.value: kind for kind in DataType}

@@ -16,7 +16,7 @@ from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Model, Name
 from gateway.config.models import Device
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem

@@ -6,17 +6,17 @@ from typing import Final
 
 from drivers.modbus.address import Address
 from drivers.modbus.config import ModbusDevice
-from drivers.modbus.guards import Expectation
 from drivers.modbus.link import SERIAL, SERIAL_FRAMING, ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
 from drivers.modbus.planner import Block
-from drivers.modbus.rejections import describe_read_rejection
-from drivers.modbus.scan_parts import ScanCompiler, device_model
+from drivers.modbus.polling.guards import Expectation
+from drivers.modbus.polling.rejections import describe_read_rejection
+from drivers.modbus.polling.scan_parts import ScanCompiler, device_model
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Event, ExceptionResponse, Mismatched, Response, TimedOut
 from drivers.modbus.wire.line import BROADCAST
 from gateway.aio.connection_steps import client_tls, describe_opened, step_listen, step_open_port
-from gateway.aio.serial import SerialOpener
+from gateway.aio.transport.serial import SerialOpener
 from gateway.config.site import DeviceSpec
 from gateway.config.values import duration_text
 from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester

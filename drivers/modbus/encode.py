@@ -11,9 +11,9 @@ from drivers.modbus import timestamps
 from drivers.modbus.field import SHAPES, DataType, Endian, Family, Field, Padding, round_to_type
 from drivers.modbus.scale import ScalePower
 from drivers.modbus.wire.pdu import pack_bits
+from gateway.core.encoding.text_codec import encode_text
 from gateway.core.point import Value
-from gateway.core.scale import format_number, is_finite
-from gateway.core.text_codec import encode_text
+from gateway.core.values.scale import format_number, is_finite
 
 _TEXT_FAMILIES: Final = {Family.STRING, Family.TIME}
 

@@ -15,22 +15,22 @@ from drivers.modbus.assemble import LinkParts
 from drivers.modbus.cases import write_request_pdus
 from drivers.modbus.config import ModbusDevice
 from drivers.modbus.decode import compile_block
-from drivers.modbus.driver import ModbusDriver
 from drivers.modbus.field import ORDERS, DataType, Field, Half
-from drivers.modbus.guarded_scan import GuardedScan
-from drivers.modbus.guards import factor_address
+from drivers.modbus.polling.driver import ModbusDriver
+from drivers.modbus.polling.guarded_scan import GuardedScan
+from drivers.modbus.polling.guards import factor_address
+from drivers.modbus.polling.scan import BlockRead
+from drivers.modbus.polling.scan_parts import ScanParts
+from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.scale import AnyScale, ScalePower
-from drivers.modbus.scan import BlockRead
-from drivers.modbus.scan_parts import ScanParts
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.describe import describe_request
 from drivers.modbus.wire.pdu import FunctionCode, Table, pack_bits, unpack_bits
-from drivers.modbus.write_targets import WriteTargets
 from gateway.core.driver import CompiledLink, LinkDriver
 from gateway.core.explain_steps import Read, Step, StepValue
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import GOOD, Quality
-from gateway.core.scale import Scale, ScaleTable
+from gateway.core.values.scale import Scale, ScaleTable
 
 _ORDER_NAMES: Final = {order: name for name, order in ORDERS.items()}
 TIMES: Final = "\N{MULTIPLICATION SIGN}"

@@ -10,7 +10,7 @@ import msgspec
 
 from drivers.modbus.scale import AnyScale, ScalePower
 from gateway.core.point import ValueType
-from gateway.core.scale import format_number, is_finite
+from gateway.core.values.scale import format_number, is_finite
 
 # the write limit of one request, so that any readable string is also writable
 STRING_REGISTERS_MAX: Final = 123
@@ -230,7 +230,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     high: float | None = None
     below: OutOfRangeRule = OutOfRangeRule.UNCERTAIN  # quality of a value below `low`
     above: OutOfRangeRule = OutOfRangeRule.UNCERTAIN
-    charset: str = "utf-8"  # as in `gateway.core.text_codec`
+    charset: str = "utf-8"  # as in `gateway.core.encoding.text_codec`
     padding: Padding = Padding.NUL
 
     def __post_init__(self) -> None:

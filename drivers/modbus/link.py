@@ -9,16 +9,16 @@ from pydantic import AfterValidator, Field, PlainValidator, ValidationInfo, With
 
 from drivers.modbus import forms
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
-from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.form_hints import FormHints
-from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys.certificate_keys import certificate_files, pair_problems
+from gateway.config.keys.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
-from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import format_choices, format_value
+from gateway.config.parsing.scalars import format_choices, format_value
 from gateway.config.values import Duration, FileRef, HostPort, Text, duration_text, fault, host_port
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
+from gateway.core.pair.duty import Output
 
 PORT: Final = 502  # MODBUS Messaging on TCP/IP Implementation Guide V1.0b §4.3.1
 PORT_TLS: Final = 802  # MODBUS/TCP Security Protocol Specification; IANA mbap-s

@@ -13,11 +13,11 @@ import msgspec
 from drivers.modbus.link import ModbusLink
 from drivers.modbus.transport import AnySession, make_opener, make_session
 from drivers.modbus.wire.client import ClientSession, Event
-from gateway.aio.pump import Pump, Traffic
-from gateway.client.one_shot import close_once, open_once
+from gateway.aio.transport.pump import Pump, Traffic
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.session import Address
+from gateway.kit.one_shot import close_once, open_once
 
 OPEN_S_MIN: Final = 3.0
 
@@ -154,7 +154,7 @@ class OneShotClient:
             raise pump.error
         return events
 
-    # gateway.aio.pump.Owner
+    # gateway.aio.transport.pump.Owner
 
     def link_up(self) -> None:
         """Do nothing: no request is pending yet."""

@@ -12,12 +12,12 @@ from gateway.core.plugin import CaseCodec, DriverPlugin, ImportFormat, ServedPla
 if TYPE_CHECKING:
     import click
 
-    from gateway.client.plant import Plant
-    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
     from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
     from gateway.core.map_discovery import MapDiscovery
+    from gateway.kit.simulate.plant import Plant
+    from gateway.kit.simulate.site import SiteSimulator
 
 
 class ModbusPlugin(DriverPlugin):

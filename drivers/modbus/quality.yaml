@@ -4,47 +4,47 @@ protocol: Modbus (MODBUS Application Protocol Specification V1.1b3)
 stack: {status: done, how: "in-house sans-IO stack in wire/, see docs/development/modbus.md"}
 
 transports:
-  tcp: {status: done, proof: [tests/drivers/modbus/wire/test_wire_mbap.py, tests/drivers/modbus/test_driver_interop.py]}
-  tls: {status: done, how: "client and server; the role in a client's certificate determines its permissions", proof: [tests/drivers/modbus/test_transport_interop.py, tests/drivers/modbus/test_transport.py, tests/drivers/modbus/test_role.py, tests/system/test_server_transports.py]}
-  udp: {status: done, proof: [tests/aio/test_udp.py, tests/drivers/modbus/test_transport_interop.py]}
-  rtu: {status: done, proof: [tests/drivers/modbus/wire/test_wire_rtu.py, tests/drivers/modbus/test_transport_interop.py, tests/aio/test_serial.py]}
-  ascii: {status: done, proof: [tests/drivers/modbus/wire/test_wire_ascii.py, tests/drivers/modbus/test_transport_interop.py, tests/aio/test_serial.py]}
-  rtu over tcp, ascii over tcp: {status: done, proof: [tests/drivers/modbus/test_transport_interop.py]}
-  unplugging and reconnecting: {status: done, proof: [tests/aio/test_serial.py, tests/drivers/modbus/test_transport_interop.py]}
-  a port that hangs or does not transmit does not delay other links: {status: done, proof: [tests/aio/test_serial.py]}
+  tcp: {status: done, proof: [tests/drivers/modbus/wire/test_wire_mbap.py, tests/drivers/modbus/polling/test_driver_interop.py]}
+  tls: {status: done, how: "client and server; the role in a client's certificate determines its permissions", proof: [tests/drivers/modbus/polling/test_transport_interop.py, tests/drivers/modbus/test_transport.py, tests/drivers/modbus/serving/test_role.py, tests/system/protocols/test_server_transports.py]}
+  udp: {status: done, proof: [tests/aio/transport/test_udp.py, tests/drivers/modbus/polling/test_transport_interop.py]}
+  rtu: {status: done, proof: [tests/drivers/modbus/wire/test_wire_rtu.py, tests/drivers/modbus/polling/test_transport_interop.py, tests/aio/transport/test_serial.py]}
+  ascii: {status: done, proof: [tests/drivers/modbus/wire/test_wire_ascii.py, tests/drivers/modbus/polling/test_transport_interop.py, tests/aio/transport/test_serial.py]}
+  rtu over tcp, ascii over tcp: {status: done, proof: [tests/drivers/modbus/polling/test_transport_interop.py]}
+  unplugging and reconnecting: {status: done, proof: [tests/aio/transport/test_serial.py, tests/drivers/modbus/polling/test_transport_interop.py]}
+  a port that hangs or does not transmit does not delay other links: {status: done, proof: [tests/aio/transport/test_serial.py]}
   real adapters: {status: todo, why: "all serial tests use pseudo-terminals; no real UART, USB adapter or parity was tested"}
-  rs-485 direction control: {status: todo, why: "the bytes of TIOCSRS485 are compared with linux/serial.h, and a simulated kernel responds (tests/aio/test_rs485.py); no port with an RS-485 mode was tested"}
+  rs-485 direction control: {status: todo, why: "the bytes of TIOCSRS485 are compared with linux/serial.h, and a simulated kernel responds (tests/aio/transport/test_rs485.py); no port with an RS-485 mode was tested"}
   broadcasts on a serial line: {status: done, proof: [tests/drivers/modbus/test_transport.py]}
 
 roles:
-  client: {status: done, proof: [tests/drivers/modbus/test_driver_interop.py]}
-  server: {status: done, how: "tcp, tls, udp, rtu over tcp, rtu and ascii", proof: [tests/system/test_server_role.py, tests/system/test_server_transports.py, tests/drivers/modbus/test_sheet.py, tests/drivers/modbus/wire/test_wire_line_interop.py]}
+  client: {status: done, proof: [tests/drivers/modbus/polling/test_driver_interop.py]}
+  server: {status: done, how: "tcp, tls, udp, rtu over tcp, rtu and ascii", proof: [tests/system/protocols/test_server_role.py, tests/system/protocols/test_server_transports.py, tests/drivers/modbus/test_sheet.py, tests/drivers/modbus/wire/test_wire_line_interop.py]}
 
 functions:
-  read (1, 2, 3, 4): {status: done, proof: [tests/drivers/modbus/wire/test_wire_interop.py, tests/drivers/modbus/test_driver_interop.py]}
-  write single (5, 6): {status: done, proof: [tests/drivers/modbus/test_write.py, tests/drivers/modbus/test_driver_interop.py]}
-  write multiple (15, 16): {status: done, proof: [tests/drivers/modbus/test_write.py, tests/drivers/modbus/test_driver_interop.py]}
-  mask write (22): {status: done, proof: [tests/drivers/modbus/test_write.py, tests/drivers/modbus/test_driver_interop.py]}
+  read (1, 2, 3, 4): {status: done, proof: [tests/drivers/modbus/wire/test_wire_interop.py, tests/drivers/modbus/polling/test_driver_interop.py]}
+  write single (5, 6): {status: done, proof: [tests/drivers/modbus/polling/test_write.py, tests/drivers/modbus/polling/test_driver_interop.py]}
+  write multiple (15, 16): {status: done, proof: [tests/drivers/modbus/polling/test_write.py, tests/drivers/modbus/polling/test_driver_interop.py]}
+  mask write (22): {status: done, proof: [tests/drivers/modbus/polling/test_write.py, tests/drivers/modbus/polling/test_driver_interop.py]}
   # "wire": wire/ implements the function for client and server, and `gateway probe` can send it; tags do not use it.
   read and write (23): {status: done, how: wire, proof: &functions [tests/drivers/modbus/wire/test_wire_pdu.py, tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_functions_interop.py]}
   files (20, 21): {status: done, how: wire, proof: *functions}
   fifo (24): {status: done, how: wire, proof: *functions}
   serial line diagnostics (7, 8, 11, 12): {status: done, how: wire, proof: *functions}
   custom codes: {status: done, how: wire, proof: [tests/drivers/modbus/wire/test_wire_pdu.py, tests/drivers/modbus/wire/test_wire_respond.py]}
-  server id (17): {status: done, proof: [tests/drivers/modbus/test_identify.py, tests/drivers/modbus/wire/test_wire_functions_interop.py]}
-  device identification (43/14): {status: done, proof: [tests/drivers/modbus/test_identify.py, tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_functions_interop.py]}
+  server id (17): {status: done, proof: [tests/drivers/modbus/polling/test_identify.py, tests/drivers/modbus/wire/test_wire_functions_interop.py]}
+  device identification (43/14): {status: done, proof: [tests/drivers/modbus/polling/test_identify.py, tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_functions_interop.py]}
   CANopen general reference (43/13): {status: exempt, why: "the specification does not describe its contents; it is sent and received as bytes"}
   tags in files and FIFO queues: {status: todo, why: "there is no notation for their addresses yet"}
 
 values:
-  data types, byte and word orders: {status: done, proof: [tests/drivers/modbus/test_values.py, tests/drivers/modbus/test_driver_interop.py]}
+  data types, byte and word orders: {status: done, proof: [tests/drivers/modbus/test_values.py, tests/drivers/modbus/polling/test_driver_interop.py]}
   data types of meters and inverters: {status: done, proof: [tests/drivers/modbus/test_value_types.py]}
   scale, invalid, range: {status: done, proof: [tests/drivers/modbus/test_values.py, tests/drivers/modbus/test_value_types.py]}
-  writing a value whose scale factor is stored in the device: {status: done, proof: [tests/drivers/modbus/test_write.py], how: "the factor is read before each write; if the device changes it in between, the old factor applies"}
+  writing a value whose scale factor is stored in the device: {status: done, proof: [tests/drivers/modbus/polling/test_write.py], how: "the factor is read before each write; if the device changes it in between, the old factor applies"}
   source timestamps: {status: exempt, why: "the protocol has none; values are timestamped when the response arrives"}
 
 maps:
-  device maps by name, with their sources and test cases: {status: done, proof: [tests/pipeline/maps/test_device_maps.py, tests/config/test_maps.py]}
+  device maps by name, with their sources and test cases: {status: done, proof: [tests/pipeline/maps/test_device_maps.py, tests/config/mapfiles/test_maps.py]}
   shifted maps: {status: done, proof: [tests/drivers/modbus/test_assemble.py]}
   finding tags in the console: {status: done, how: "each type and order reads the value that was shown, against pymodbus", proof: [tests/drivers/modbus/test_modbus_browse.py]}
   import from other programs; everything omitted is reported with its location: {status: done, proof: [tests/drivers/modbus/tools/test_importing.py, tests/drivers/modbus/tools/test_importing_tables.py, tests/drivers/modbus/tools/test_importing_homeassistant.py]}
@@ -54,26 +54,26 @@ reading:
   a fast scan class overtakes a long scan: {status: todo, why: "scans are queued whole, in order; the link warns that it cannot keep its period"}
   few requests, with address gaps allowed or forbidden: {status: done, proof: [tests/drivers/modbus/test_planner.py]}
   values and atomic groups are never split: {status: done, proof: [tests/drivers/modbus/test_planner.py]}
-  rejected addresses are identified, remembered, and retried later: {status: done, proof: [tests/drivers/modbus/test_scan.py, tests/drivers/modbus/test_driver_rejections.py]}
+  rejected addresses are identified, remembered, and retried later: {status: done, proof: [tests/drivers/modbus/polling/test_scan.py, tests/drivers/modbus/test_driver_rejections.py]}
   requests are shortened if a device rejects their length: {status: done, proof: [tests/drivers/modbus/test_driver_rejections.py]}
   a quality for each exception: {status: done, proof: [tests/drivers/modbus/test_driver_rejections.py]}
   one connection per host, more only if configured: {status: done, proof: [tests/config/test_cases_config.py, tests/drivers/modbus/test_transport.py]}
   several requests in flight: {status: done, proof: [tests/drivers/modbus/test_driver_schedule.py]}
-  "`max_in_flight: auto`": {status: done, how: "tested with simulated devices that accept several concurrent requests, reject them, or mix up their responses; no real device was tested", proof: [tests/drivers/modbus/test_parallel.py]}
+  "`max_in_flight: auto`": {status: done, how: "tested with simulated devices that accept several concurrent requests, reject them, or mix up their responses; no real device was tested", proof: [tests/drivers/modbus/polling/test_parallel.py]}
   schedule without drift, overruns counted: {status: done, proof: [tests/drivers/modbus/test_driver_schedule.py]}
   coils as bits of one number, in one request: {status: done, proof: [tests/drivers/modbus/test_values.py, tests/drivers/modbus/test_values_in_blocks.py]}
 
 faults:
-  strict matching, late responses counted: {status: done, proof: [tests/drivers/modbus/wire/test_wire_client.py, tests/drivers/modbus/test_driver.py]}
-  garbage, partial frames, very slow responses, reset, no response: {status: done, proof: [tests/drivers/modbus/test_driver.py]}
+  strict matching, late responses counted: {status: done, proof: [tests/drivers/modbus/wire/test_wire_client.py, tests/drivers/modbus/polling/test_driver.py]}
+  garbage, partial frames, very slow responses, reset, no response: {status: done, proof: [tests/drivers/modbus/polling/test_driver.py]}
   all tags of a device go offline and come back together: {status: done, proof: [tests/drivers/modbus/test_connection_habits.py]}
   connections that the device closes when idle, after several responses, or instead of responding: {status: done, proof: [tests/drivers/modbus/test_connection_habits.py]}
   unresponsive connections are replaced, but not because of a single dead unit: {status: done, proof: [tests/drivers/modbus/test_connection_habits.py]}
   devices that do not respond immediately after connecting: {status: done, proof: [tests/drivers/modbus/test_connection_habits.py]}
   wrong transaction identifiers are reported, and accepted if configured: {status: done, proof: [tests/drivers/modbus/test_connection_habits.py]}
   an invalid response for one tag leaves the other tags good: {status: done, proof: [tests/drivers/modbus/test_connection_habits.py]}
-  reconnect with backoff: {status: done, proof: [tests/aio/test_endpoint.py, tests/drivers/modbus/test_driver_interop.py]}
-  a dead device does not slow the others: {status: done, proof: [tests/drivers/modbus/test_driver.py]}
+  reconnect with backoff: {status: done, proof: [tests/aio/test_endpoint.py, tests/drivers/modbus/polling/test_driver_interop.py]}
+  a dead device does not slow the others: {status: done, proof: [tests/drivers/modbus/polling/test_driver.py]}
   with three of 32 slaves dead on one serial line, the others keep 95 % of their rate: {status: done, proof: [tests/drivers/modbus/test_line_sharing.py]}
   frames that an adapter delivers in chunks: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_chunks.py]}
   an echo that follows noise: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_echo.py]}
@@ -81,23 +81,23 @@ faults:
   a client recognises the echo of a write before the first read, if `echo` is not set: {status: exempt, why: "request and response of functions 5 and 6 are identical, so only the setting tells an echo from a frame"}
   noise, truncated frames and late responses on a serial line: {status: done, proof: [tests/drivers/modbus/wire/test_wire_rtu.py, tests/drivers/modbus/wire/test_wire_ascii.py, tests/drivers/modbus/wire/test_wire_line_client.py]}
   a response later than twice its timeout, during a request of the same shape to the same slave: {status: exempt, why: "serial lines have no transaction identifiers; the only protection is a timeout longer than the slave's longest delay"}
-  a device that responds but has stopped working is stale: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
-  heartbeat for the device: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
-  timeouts that adapt to the device: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
+  a device that responds but has stopped working is stale: {status: done, proof: [tests/drivers/modbus/polling/test_driver_vigil.py]}
+  heartbeat for the device: {status: done, proof: [tests/drivers/modbus/polling/test_driver_vigil.py]}
+  timeouts that adapt to the device: {status: done, proof: [tests/drivers/modbus/polling/test_driver_vigil.py]}
   a device that fails to respond only at some addresses: {status: todo, why: "the device is treated as dead; the gateway can locate a bad address only if the device rejects the request"}
 
 writing:
-  choice of function code: {status: done, proof: [tests/drivers/modbus/test_write.py]}
-  read-back: {status: done, proof: [tests/drivers/modbus/test_write.py]}
+  choice of function code: {status: done, proof: [tests/drivers/modbus/polling/test_write.py]}
+  read-back: {status: done, proof: [tests/drivers/modbus/polling/test_write.py]}
   set-points are queued, or only the latest is kept: {status: done, proof: [tests/pipeline/commands/test_point_queue.py]}
-  writes are never retried blindly: {status: done, proof: [tests/drivers/modbus/test_driver_vigil.py]}
+  writes are never retried blindly: {status: done, proof: [tests/drivers/modbus/polling/test_driver_vigil.py]}
   command addresses and pairs of coils: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
   read-modify-write on a device that applies writes late: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
   read-modify-write just after a restart of the gateway: {status: done, proof: [tests/drivers/modbus/test_outputs.py]}
-  a pulse ends after an outage, an inhibit, a reload or a kill: {status: done, proof: [tests/drivers/modbus/test_pulses.py]}
+  a pulse ends after an outage, an inhibit, a reload or a kill: {status: done, proof: [tests/drivers/modbus/polling/test_pulses.py]}
   another gateway of a cluster ends a pulse: {status: todo, why: "the end is stored only on the gateway that began the pulse"}
   only the written tag is read after a write: {status: todo, why: "the device's whole scan class is read"}
-  writes take priority over reads: {status: done, proof: [tests/drivers/modbus/test_write.py]}
+  writes take priority over reads: {status: done, proof: [tests/drivers/modbus/polling/test_write.py]}
   broadcast (unit 0 on a serial line): {status: done, how: "write-only tags; the result is unknown, because no device confirms it", proof: [tests/drivers/modbus/test_transport.py]}
 
 server:
@@ -105,9 +105,9 @@ server:
   responses match libmodbus and pymodbus, or a clause explains the difference: {status: done, proof: [tests/drivers/modbus/wire/test_wire_differential.py]}
   broadcasts, listen only mode, event log, serial line counters: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
   device identification split into responses of 253 bytes: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
-  allowed addresses, number of connections, idle timeout: {status: done, proof: [tests/aio/test_listener.py, tests/system/test_server_transports.py]}
+  allowed addresses, number of connections, idle timeout: {status: done, proof: [tests/aio/server/test_listener.py, tests/system/protocols/test_server_transports.py]}
   no rejection prompts the client to retry a write: {status: done, how: "the server never returns exception 6; a rejection by the device or its driver gives exception 4", proof: [tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_line_server.py]}
-  conversion by kind, shared registers, held values, points that are only commands: {status: done, proof: [tests/drivers/modbus/test_server_commands.py]}
+  conversion by kind, shared registers, held values, points that are only commands: {status: done, proof: [tests/drivers/modbus/serving/test_server_commands.py]}
   a step position in a register that it shares with other points: {status: done, how: "check warns; a code that equals the position needs function 22, and is otherwise rejected", proof: [tests/conversions/test_shared_step.py]}
   the response to a write reports its result: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
 
@@ -124,8 +124,8 @@ tools:
   serial line timing on a pseudo-terminal: {status: exempt, why: "a pseudo-terminal delivers bytes immediately; only the silent interval before a response is preserved"}
   scan: {status: done, proof: [tests/drivers/modbus/tools/test_survey.py, tests/drivers/modbus/tools/test_probe.py]}
   scan of registers that can only be read together: {status: todo, why: "the scan tries single addresses; if a device rejects a read of half a value, the value is found only within a block that the device returns in full"}
-  SunSpec discovery, compared with pysunspec2: {status: done, proof: [tests/drivers/modbus/test_sunspec.py, tests/console/test_device_catalogue.py]}
-  a map that does not fit gives no good value: {status: done, proof: [tests/drivers/modbus/test_guards.py]}
+  SunSpec discovery, compared with pysunspec2: {status: done, proof: [tests/drivers/modbus/test_sunspec.py, tests/console/editing/test_device_catalogue.py]}
+  a map that does not fit gives no good value: {status: done, proof: [tests/drivers/modbus/polling/test_guards.py]}
   SunSpec sync groups and network addresses: {status: todo, why: "points that must be written in one request are read-only; ipaddr, ipv6addr and eui48 are skipped with a remark"}
   parts of a slow scan with expect or distant scale factors: {status: todo, why: "its values are published together after the last check, with the time of the first response"}
   probe: {status: done, proof: [tests/drivers/modbus/tools/test_probe.py]}

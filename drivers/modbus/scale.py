@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.scale import Scale, ScaleTable
+from gateway.core.values.scale import Scale, ScaleTable
 
 POWER_MAX: Final = 10  # SunSpec Information Model Specification, sunssf: -10 to 10
 

@@ -15,18 +15,18 @@ from drivers.modbus.encode import encode
 from drivers.modbus.field import DataType
 from drivers.modbus.link import NETWORK, SERIAL, SERIAL_FRAMING, TransportName
 from drivers.modbus.wire.pdu import Table
-from gateway.config.certificate_keys import certificate_files, server_problems
 from gateway.config.form_hints import FormHints
-from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys.certificate_keys import certificate_files, server_problems
+from gateway.config.keys.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
+from gateway.config.keys.networks import NetworkField
 from gateway.config.models import Exposed, Exposure, ServerLink
-from gateway.config.networks import NetworkField
-from gateway.config.scalars import format_choices, format_value
+from gateway.config.parsing.scalars import format_choices, format_value
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
-from gateway.core.conversion import WireForm
+from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.point_kind import PointKind
-from gateway.core.served_table import Span
+from gateway.core.values.conversion import WireForm
 
 CONNECTIONS_MAX: Final = 1024
 _KEYS: Final = {

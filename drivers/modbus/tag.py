@@ -17,7 +17,7 @@ from drivers.modbus.encode import raw_span
 from drivers.modbus.field import DataType, OutOfRangeRule
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.form_hints import FormHints
-from gateway.config.local_dates import TimeZoneKey, time_zone_problem
+from gateway.config.resolve.local_dates import TimeZoneKey, time_zone_problem
 from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration
 from gateway.core.dates import LocalDate

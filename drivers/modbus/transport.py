@@ -13,10 +13,10 @@ from drivers.modbus.wire.client import ClientSession
 from drivers.modbus.wire.line import Mode, Timing
 from drivers.modbus.wire.line_client import LineClientSession
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
-from gateway.aio.tcp import TcpOpener
-from gateway.client.link_keys import backoff_of
-from gateway.config.lines import Line
+from gateway.aio.transport.tcp import TcpOpener
+from gateway.config.keys.lines import Line
 from gateway.core.clock import Clock
+from gateway.kit.link_keys import backoff_of
 
 AnySession: TypeAlias = ClientSession | LineClientSession
 _MBAP_OVERHEAD: Final = 7  # bytes of a Modbus TCP frame besides its PDU, as `planner.Cost` counts them
@@ -92,13 +92,13 @@ def _timing(link: ModbusLink) -> Timing:
 def make_opener(link: ModbusLink, clock: Clock, tls: ssl.SSLContext | None) -> Opener:
     """Create the opener for the link's transport. Nothing is opened yet."""
     if link.port is not None and link.serial is not None:
-        from gateway.aio.rs485 import make_rs485
-        from gateway.aio.serial import SerialOpener
+        from gateway.aio.transport.rs485 import make_rs485
+        from gateway.aio.transport.serial import SerialOpener
 
         return SerialOpener(link.port, link.serial, clock=clock, rs485=make_rs485(link.rs485))
     assert link.host is not None  # validation guarantees either a port or a host
     if link.transport == "udp":
-        from gateway.aio.udp import UdpOpener
+        from gateway.aio.transport.udp import UdpOpener
 
         return UdpOpener(link.host.host, link.host.port)
     return TcpOpener(link.host.host, link.host.port, tls=tls, server_name=link.server_name)

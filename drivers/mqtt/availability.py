@@ -8,10 +8,10 @@ from typing import Final
 from drivers.mqtt.link_plan import DevicePlan
 from drivers.mqtt.models import Availability, match_text
 from drivers.mqtt.wildcards import wildcard_levels
-from gateway.client.messages.paths import ABSENT, find
-from gateway.client.messages.payloads import PayloadError, decode_payload
-from gateway.client.messages.values import describe
-from gateway.client.mqtt.subscriber import Delivery
+from gateway.kit.messages.paths import ABSENT, find
+from gateway.kit.messages.payloads import PayloadError, decode_payload
+from gateway.kit.messages.values import describe
+from gateway.kit.mqtt.subscriber import Delivery
 
 # Limit (MQTT): Total size of the availability messages that a link remembers for its patterns.
 # Beyond: The oldest are forgotten, and the link's status shows a warning.

@@ -19,18 +19,18 @@ from drivers.mqtt.link_plan import DevicePlan
 from drivers.mqtt.models import MqttLink
 from drivers.mqtt.observed_topics import ObservedField, ObservedTopics, guess_content, payload_text
 from drivers.mqtt.topics import DEVICE_TOPIC
-from gateway.client.browsing import raise_first, select
-from gateway.client.messages.listing import leaves
-from gateway.client.messages.paths import format_path
-from gateway.client.messages.payloads import PayloadError, encode_payload
-from gateway.client.messages.selection import Selector
-from gateway.client.messages.text_fields import TEXT
-from gateway.client.mqtt.link import link_problems
-from gateway.client.mqtt.listen import listen
-from gateway.client.mqtt.subscriber import Delivery, Subscriber
 from gateway.core import quality as q
 from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import LinkError
+from gateway.kit.browsing import raise_first, select
+from gateway.kit.messages.listing import leaves
+from gateway.kit.messages.paths import format_path
+from gateway.kit.messages.payloads import PayloadError, encode_payload
+from gateway.kit.messages.selection import Selector
+from gateway.kit.messages.text_fields import TEXT
+from gateway.kit.mqtt.link import link_problems
+from gateway.kit.mqtt.listen import listen
+from gateway.kit.mqtt.subscriber import Delivery, Subscriber
 
 _OPEN_TOPICS_MAX: Final = 4  # with more topics than this, their fields are shown only on request
 _PREVIEW_BYTES: Final = 190

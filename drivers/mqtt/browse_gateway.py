@@ -6,13 +6,13 @@ from typing import Any, Final
 
 from drivers.mqtt.gateway_payload import decode_message, parse_message
 from drivers.mqtt.link_plan import DevicePlan
-from gateway.client.browsing import select
-from gateway.client.messages.listing import LEAVES_MAX
-from gateway.client.messages.values import CONVERTERS, Flagged
-from gateway.client.mqtt.subscriber import Delivery
 from gateway.core import quality as q
 from gateway.core.browse import BrowsePage, BrowseQuery, Candidate, Node
 from gateway.core.quality import Quality
+from gateway.kit.browsing import select
+from gateway.kit.messages.listing import LEAVES_MAX
+from gateway.kit.messages.values import CONVERTERS, Flagged
+from gateway.kit.mqtt.subscriber import Delivery
 
 _TYPES: Final = {bool: "bool", int: "int", str: "string", dict: "structure", list: "structure"}
 

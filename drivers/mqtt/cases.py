@@ -9,10 +9,10 @@ from drivers.mqtt.assemble import LinkParts
 from drivers.mqtt.device import Device
 from drivers.mqtt.routing import Router
 from drivers.mqtt.topics import parse_template
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.config.maps import RawData, Reading
+from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
+from gateway.kit.mqtt.subscriber import Delivery
 
 MODEL: Final = {"driver": "mqtt", "url": "mqtt://127.0.0.1"}
 """Link settings for the site that runs the test cases. No connection is opened."""

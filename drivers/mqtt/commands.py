@@ -7,11 +7,11 @@ from typing import Final
 
 from drivers.mqtt.device import Device
 from drivers.mqtt.link_plan import Target
-from gateway.client.commands import DeviceCommands
-from gateway.client.mqtt.subscriber import NotPublished, PublishUnconfirmed, Subscriber
-from gateway.client.read_back import ReadBack
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value
+from gateway.kit.mqtt.subscriber import NotPublished, PublishUnconfirmed, Subscriber
+from gateway.kit.writes.commands import DeviceCommands
+from gateway.kit.writes.read_back import ReadBack
 
 
 class MqttCommands(DeviceCommands[Target, None]):

@@ -10,14 +10,14 @@ from drivers.mqtt.duplicates import Duplicates
 from drivers.mqtt.gateway_format import GatewayReader
 from drivers.mqtt.gateway_payload import GATEWAY, parse_message, parse_status
 from drivers.mqtt.link_plan import DevicePlan, Feed
-from gateway.client.messages.dry_run import has_field, read_case
-from gateway.client.messages.models import STALE_AFTER_NS
-from gateway.client.messages.reader import Age, MessageReader
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.watches import Watches
 from gateway.core.batch import Batch
 from gateway.core.driver import DeviceState
 from gateway.core.quality import COMM_LOST, NOT_YET_READ, is_bad
+from gateway.kit.messages.dry_run import has_field, read_case
+from gateway.kit.messages.models import STALE_AFTER_NS
+from gateway.kit.messages.reader import Age, MessageReader
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.watches import Watches
 
 _PROBLEMS_SHOWN: Final = 3
 _LIVE: Final = Age.LIVE  # in Python 3.11, looking up a member of an enum is slow

@@ -14,17 +14,17 @@ from drivers.mqtt.gateway_payload import GATEWAY
 from drivers.mqtt.link_plan import DevicePlan, LinkPlan
 from drivers.mqtt.routing import best_fit_first, has_values
 from drivers.mqtt.wildcards import fill_wildcards, is_within, wildcard_levels
-from gateway.client.ignored_input import IgnoredInput
-from gateway.client.messages.payloads import PayloadError
-from gateway.client.mqtt.held_messages import HeldMessage, HeldMessages
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.mqtt.wire.topics import has_wildcard
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.driver import AddDevices, DiscoveredDevice, DiscoveryDeferredError
 from gateway.core.ports import Receipt, Sink
+from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.messages.payloads import PayloadError
+from gateway.kit.mqtt.held_messages import HeldMessage, HeldMessages
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.mqtt.wire.topics import has_wildcard
 
 NO_DEVICE: Final = "messages that discovered no device"
 _RETRY_S: Final = 1.0

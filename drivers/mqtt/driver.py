@@ -14,16 +14,16 @@ from drivers.mqtt.duplicates import Duplicates
 from drivers.mqtt.gateway_format import GatewayReader
 from drivers.mqtt.link_plan import LinkPlan, Target
 from drivers.mqtt.routing import Router
-from gateway.client.commands import CommandExecutor, command_bounds
-from gateway.client.messages.reader import MessageReader, expire_all
-from gateway.client.messages.selection import UNMATCHED, WITHOUT_FIELDS
-from gateway.client.mqtt.subscriber import Delivery, Subscriber
 from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
 from gateway.core.driver import AddDevices, CompiledLink, LinkReport, PastValues
 from gateway.core.ports import Receipt, Sink
+from gateway.kit.messages.reader import MessageReader, expire_all
+from gateway.kit.messages.selection import UNMATCHED, WITHOUT_FIELDS
+from gateway.kit.mqtt.subscriber import Delivery, Subscriber
+from gateway.kit.writes.commands import CommandExecutor, command_bounds
 
 # Limit (MQTT): Commands of one device that wait for the broker or for the device's report.
 # Beyond: Further commands wait.

@@ -7,12 +7,12 @@ from drivers.mqtt.driver import MqttDriver
 from drivers.mqtt.gateway_format import GatewayReader
 from drivers.mqtt.gateway_payload import GATEWAY, decode_message, parse_message
 from drivers.mqtt.link_plan import DevicePlan
-from gateway.client.messages import dry_run
-from gateway.client.messages.reader import Age
-from gateway.client.messages.values import MISSING, describe
 from gateway.core.driver import CompiledLink, LinkDriver
 from gateway.core.explain_steps import Read, Step
 from gateway.core.point import Value
+from gateway.kit.messages import dry_run
+from gateway.kit.messages.reader import Age
+from gateway.kit.messages.values import MISSING, describe
 
 IS_SAMPLED = True
 """The held payload may not be that of the tag's value, for example if it is an older event."""

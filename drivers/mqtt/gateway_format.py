@@ -12,20 +12,20 @@ from typing import Final, NamedTuple, cast
 from drivers.mqtt.gateway_payload import GatewayMessage, Status
 from drivers.mqtt.models import MqttDevice, MqttTag
 from drivers.mqtt.topics import DEVICE_TOPIC
-from gateway.client.messages.fields import compile_tag
-from gateway.client.messages.models import NEVER_NS, STALE_AFTER_NS
-from gateway.client.messages.paths import ABSENT
-from gateway.client.messages.reader import AGE_UNKNOWN, COMM_LOST, Age
-from gateway.client.messages.values import Flagged
-from gateway.config.device_tags import per_template
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.site import DeviceSpec, TagSpec
+from gateway.config.tags.device_tags import per_template
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Priority, Value
 from gateway.core.quality import Quality
-from gateway.pipeline.flow.batch_rows import pack_column
+from gateway.kit.messages.fields import compile_tag
+from gateway.kit.messages.models import NEVER_NS, STALE_AFTER_NS
+from gateway.kit.messages.paths import ABSENT
+from gateway.kit.messages.reader import AGE_UNKNOWN, COMM_LOST, Age
+from gateway.kit.messages.values import Flagged
+from gateway.pipeline.flow.reporting.batch_rows import pack_column
 
 BACKLOG_END_NS: Final = 2 * 10**9  # a backlog has ended when nothing follows for this long
 _EXPIRED: Final[Quality] = q.BAD | q.STALE

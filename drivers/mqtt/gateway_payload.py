@@ -10,12 +10,12 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.client.messages.paths import ABSENT, follow
-from gateway.client.messages.payloads import PAYLOAD_BYTES_MAX, PayloadError, decode_payload
-from gateway.client.messages.times import parse_time
-from gateway.client.messages.values import describe
 from gateway.core import quality as q
 from gateway.core.quality import Quality
+from gateway.kit.messages.paths import ABSENT, follow
+from gateway.kit.messages.payloads import PAYLOAD_BYTES_MAX, PayloadError, decode_payload
+from gateway.kit.messages.times import parse_time
+from gateway.kit.messages.values import describe
 
 GATEWAY: Final = "gateway"
 """The `format` of a device that another gateway publishes."""

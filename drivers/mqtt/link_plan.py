@@ -12,19 +12,19 @@ from drivers.mqtt.gateway_payload import GATEWAY
 from drivers.mqtt.models import Availability, MqttDevice, MqttTag, MqttWrite
 from drivers.mqtt.topics import BASE, expand, expand_availability
 from drivers.mqtt.wildcards import subscription, without_overlaps
-from gateway.client.layouts import device_layout
-from gateway.client.messages.models import message_problems
-from gateway.client.messages.selection import Selector
-from gateway.client.messages.templates import field_value, render_command
-from gateway.client.mqtt.link import link_problems
-from gateway.client.mqtt.wire.topics import has_wildcard, topic_filter_error
-from gateway.config.device_tags import per_template
-from gateway.config.loops import CommandOutput, TopicInput
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
+from gateway.config.resolve.loops import CommandOutput, TopicInput
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
+from gateway.config.tags.device_tags import per_template
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.point import Value
+from gateway.kit.layouts import device_layout
+from gateway.kit.messages.models import message_problems
+from gateway.kit.messages.selection import Selector
+from gateway.kit.messages.templates import field_value, render_command
+from gateway.kit.mqtt.link import link_problems
+from gateway.kit.mqtt.wire.topics import has_wildcard, topic_filter_error
 
 
 class Feed(NamedTuple):

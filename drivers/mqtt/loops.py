@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import cast
 
 from drivers.mqtt.models import MqttDevice, MqttLink
-from gateway.config.loops import CommandOutput, TopicInput, peer_name
+from gateway.config.resolve.loops import CommandOutput, TopicInput, peer_name
 from gateway.config.site import DeviceSpec, LinkSpec
 
 

@@ -11,7 +11,16 @@ from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, Typ
 
 from drivers.mqtt.topics import DEVICE_TOPIC, parse_availability_template, parse_template
 from drivers.mqtt.wildcards import is_within
-from gateway.client.messages.models import (
+from gateway.config.form_hints import DATA_FORMAT, MONITORING, FormHints
+from gateway.config.kinds import DriverModels
+from gateway.config.model import Model
+from gateway.config.parsing.scalars import format_value
+from gateway.config.resolve.device_patterns import DiscoveringDevice, default_prefix
+from gateway.config.tag import Tag, Write
+from gateway.config.values import Duration, Text, fault
+from gateway.core.errors import Problem, split_found_expected
+from gateway.core.point import ValueType
+from gateway.kit.messages.models import (
     FieldPath,
     MessageKeys,
     MessageTag,
@@ -20,19 +29,10 @@ from gateway.client.messages.models import (
     format_where,
     one_or_more,
 )
-from gateway.client.messages.payloads import Format
-from gateway.client.messages.templates import render_command
-from gateway.client.mqtt.link import BrokerLink
-from gateway.client.mqtt.wire.topics import covers, has_wildcard, is_shared, topic_filter_error
-from gateway.config.device_patterns import DiscoveringDevice, default_prefix
-from gateway.config.form_hints import DATA_FORMAT, MONITORING, FormHints
-from gateway.config.kinds import DriverModels
-from gateway.config.model import Model
-from gateway.config.scalars import format_value
-from gateway.config.tag import Tag, Write
-from gateway.config.values import Duration, Text, fault
-from gateway.core.errors import Problem, split_found_expected
-from gateway.core.point import ValueType
+from gateway.kit.messages.payloads import Format
+from gateway.kit.messages.templates import render_command
+from gateway.kit.mqtt.link import BrokerLink
+from gateway.kit.mqtt.wire.topics import covers, has_wildcard, is_shared, topic_filter_error
 
 
 def match_text(value: object) -> str:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import Any, Final, NamedTuple
 
-from gateway.client.messages.listing import LEAVES_MAX, Leaf, leaves
-from gateway.client.messages.payloads import PayloadError, decode_payload
-from gateway.client.mqtt.subscriber import Delivery
+from gateway.kit.messages.listing import LEAVES_MAX, Leaf, leaves
+from gateway.kit.messages.payloads import PayloadError, decode_payload
+from gateway.kit.mqtt.subscriber import Delivery
 
 # Limit (Messages): Topics that `gateway probe mqtt fields` and "Find tags" list.
 # Beyond: They say that the list is incomplete.

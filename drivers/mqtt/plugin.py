@@ -11,10 +11,10 @@ from gateway.core.plugin import CaseCodec, DriverPlugin
 if TYPE_CHECKING:
     import click
 
-    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
     from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
+    from gateway.kit.simulate.site import SiteSimulator
 
 
 class MqttPlugin(DriverPlugin):
@@ -63,7 +63,7 @@ class MqttPlugin(DriverPlugin):
         return make_browser
 
     def connection_tester(self, model: object) -> Tester:  # noqa: ARG002 - the same for all links
-        from gateway.client.mqtt.connection_test import TESTER
+        from gateway.kit.mqtt.connection_test import TESTER
 
         return TESTER
 

@@ -18,14 +18,14 @@ reading:
   retained and queued messages are not presented as fresh: {status: done, proof: *mosquitto}
   a silent topic turns bad: {status: done, proof: *driver}
   availability topics and last wills: {status: done, proof: *driver}
-  wildcards discover devices, without losing their first messages: {status: done, proof: [tests/system/test_discovered_devices.py, tests/drivers/mqtt/test_mqtt_discovery.py]}
+  wildcards discover devices, without losing their first messages: {status: done, proof: [tests/system/reloads/test_discovered_devices.py, tests/drivers/mqtt/test_mqtt_discovery.py]}
   discovering devices by a field of a shared topic: {status: todo, why: "not implemented: a discovered device needs a topic of its own"}
-  another gateway's messages, with quality and time, without duplicates: {status: done, proof: &collector [tests/system/test_collector.py, tests/drivers/mqtt/test_mqtt_gateway_format.py]}
+  another gateway's messages, with quality and time, without duplicates: {status: done, proof: &collector [tests/system/publishing/test_collector.py, tests/drivers/mqtt/test_mqtt_gateway_format.py]}
   killing the sending or the collecting gateway loses nothing: {status: done, how: "only messages that the collector was writing can be stored twice", proof: *collector}
   another gateway's count of thinned values is stored, counted and published: {status: done, how: "tested with prepared messages, not with a sender whose buffer is full", proof: *collector}
   detecting values that another gateway dropped without a count: {status: todo, why: "not implemented: its messages do not declare what `full: drop_oldest` discarded"}
   a configuration that reads its own messages is rejected: {status: done, proof: [tests/pipeline/plan/test_loops.py]}
-  several records in one message: {status: done, proof: [tests/client/messages/test_message_model.py]}
+  several records in one message: {status: done, proof: [tests/kit/messages/test_message_model.py]}
   a path that selects an item by two keys: {status: todo, why: "probe suggests positions; use `records` and `where`"}
   duplicates after a crash, from devices other than a gateway: {status: todo, why: "their messages have no identity, so they are stored twice"}
 
@@ -37,7 +37,7 @@ writing:
 
 tools:
   probe and simulate: {status: done, proof: [tests/drivers/mqtt/test_mqtt_tools.py]}
-  browsing topics and fields: {status: done, proof: [tests/drivers/mqtt/test_mqtt_browse.py, tests/console/test_browse_page.py]}
+  browsing topics and fields: {status: done, proof: [tests/drivers/mqtt/test_mqtt_browse.py, tests/console/editing/test_browse_page.py]}
   maps for Zigbee2MQTT, Shelly, Tasmota, The Things Stack and ChirpStack: {status: done, how: "written from documentation, not tried with real devices", proof: [tests/pipeline/maps/test_device_maps.py]}
 
 conformance:

@@ -10,12 +10,12 @@ from drivers.mqtt.device import Device, GatewayInput, Input
 from drivers.mqtt.gateway_payload import GATEWAY, decode_message, parse_message
 from drivers.mqtt.link_plan import DevicePlan
 from drivers.mqtt.wildcards import wildcard_levels
-from gateway.client.messages import selection
-from gateway.client.messages.paths import ABSENT
-from gateway.client.messages.payloads import PayloadError
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.mqtt.wire.topics import covers
 from gateway.core.batch import Batch
+from gateway.kit.messages import selection
+from gateway.kit.messages.paths import ABSENT
+from gateway.kit.messages.payloads import PayloadError
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.mqtt.wire.topics import covers
 
 _Input = Input | GatewayInput
 _Record = tuple[Any, Sequence[_Input], bool]

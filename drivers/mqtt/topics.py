@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault
 
 DEVICE_TOPIC: Final = "{topic}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from gateway.client.mqtt.wire.topics import covers, has_wildcard
+from gateway.kit.mqtt.wire.topics import covers, has_wildcard
 
 
 def subscription(topic_filter: str) -> str:

@@ -9,8 +9,6 @@ from typing import Final
 
 import msgspec
 
-from drivers.opcua.endpoints import EndpointSettings
-from drivers.opcua.host_names import local_host_names
 from drivers.opcua.methods.declared import DeclaredMethod, compile_method
 from drivers.opcua.native_types import kind_of
 from drivers.opcua.nodes.folders import Folders
@@ -19,27 +17,29 @@ from drivers.opcua.nodes.served_points import HIDDEN, ExposedColumns, ServedPoin
 from drivers.opcua.nodes.server_object import PRODUCT_NAME, PRODUCT_URI
 from drivers.opcua.point_services import PointServices
 from drivers.opcua.quality import built_in_type
-from drivers.opcua.security_policies import POLICIES
+from drivers.opcua.security.endpoints import EndpointSettings
+from drivers.opcua.security.host_names import local_host_names
+from drivers.opcua.security.security_policies import POLICIES
 from drivers.opcua.server import OpcUaServer
 from drivers.opcua.server_link import OpcUaExposed, OpcUaExposure, OpcUaServerLink, SecurityName
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import BuiltInType
-from gateway.aio.listener import EvictionPolicy, Limits, Listener
-from gateway.config.calculated import CalculatedTag
+from gateway.aio.server.listener import EvictionPolicy, Limits, Listener
 from gateway.config.model import uid_of
+from gateway.config.resolve.calculated import CalculatedTag
 from gateway.config.server_events import event_point
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.alarms import link_source
 from gateway.core.clock import Clock
-from gateway.core.conversion import Conversion
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
-from gateway.core.layout_index import LayoutIndex
+from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
+from gateway.core.values.conversion import Conversion
 from gateway.pipeline.translate.match import Match
 
 _MODES: Final[dict[SecurityName, SecurityMode]] = {

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from drivers.opcua import structures
-from drivers.opcua.certificates import leaf_certificate
-from drivers.opcua.security_policies import NONCE_SIZE, NONE_URI, DerivedKeys, RsaEnvelope
+from drivers.opcua.security.certificates import leaf_certificate
+from drivers.opcua.security.security_policies import NONCE_SIZE, NONE_URI, DerivedKeys, RsaEnvelope
 from drivers.opcua.wire.chunks import (
     CHUNK_SIZE_MIN,
     CLOSE,

@@ -8,8 +8,15 @@ from typing import Any, Final, NamedTuple
 from cryptography import x509
 
 from drivers.opcua import structures
-from drivers.opcua.certificates import Identity
-from drivers.opcua.security_policies import NONCE_SIZE, NONE_URI, POLICIES, DerivedKeys, RsaEnvelope, sign
+from drivers.opcua.security.certificates import Identity
+from drivers.opcua.security.security_policies import (
+    NONCE_SIZE,
+    NONE_URI,
+    POLICIES,
+    DerivedKeys,
+    RsaEnvelope,
+    sign,
+)
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.chunks import (
     ACKNOWLEDGE,

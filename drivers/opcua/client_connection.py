@@ -10,19 +10,19 @@ from typing import Final, Protocol
 from drivers.opcua import structures
 from drivers.opcua.channel import Closed, Event, Failed, Request, ServerChannel
 from drivers.opcua.diagnostics import Diagnostics
-from drivers.opcua.endpoints import Endpoints
-from drivers.opcua.logins import Login, Password
+from drivers.opcua.security.endpoints import Endpoints
+from drivers.opcua.security.logins import Login, Password
 from drivers.opcua.services import Service, ServiceError
 from drivers.opcua.sessions import PENDING_REQUESTS_MAX, Call, ServerSession, Sessions
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.aio.listener import Connection, Listener
-from gateway.aio.ordered_parsing import INLINE_BYTES_MAX
-from gateway.core.admission import Phase
+from gateway.aio.server.listener import Connection, Listener
+from gateway.aio.tasks.ordered_parsing import INLINE_BYTES_MAX
 from gateway.core.clock import Clock
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.frames import FrameDirection, FrameLog
+from gateway.core.health.admission import Phase
 from gateway.core.ordered_set import OrderedSet
 from gateway.core.role import Role
 from gateway.core.tasks import Launch

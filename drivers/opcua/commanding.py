@@ -12,10 +12,10 @@ from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, Variant
 from gateway.core.command import CommandResult, Outcome, RefusalCause
-from gateway.core.conversion import ConversionError
-from gateway.core.float32 import shortest_singles
+from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
+from gateway.core.values.conversion import ConversionError
 
 STATUS_OF: Final = {
     RefusalCause.VALUE: StatusCode.BadOutOfRange,

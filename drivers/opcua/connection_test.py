@@ -21,10 +21,10 @@ _DISTRUST_ERRORS: Final = ("BadSecurityChecksFailed", "BadCertificate")
 
 
 async def _test_client(test: ConnectionTest) -> None:
-    from drivers.opcua.certificates import FOLDER
     from drivers.opcua.client.connecting import open_session
     from drivers.opcua.client.left_session import LeftSession
     from drivers.opcua.client.trust import ServerTrust
+    from drivers.opcua.security.certificates import FOLDER
 
     link: OpcUaLink = test.model
     steps, folder = test.steps, test.state / FOLDER / test.name

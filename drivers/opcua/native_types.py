@@ -13,8 +13,8 @@ from drivers.opcua.wire.binary import EPOCH_TICKS
 from drivers.opcua.wire.values import BuiltInType, Variant
 from gateway.core.dates import format_date
 from gateway.core.native_type import Element, NativeType
-from gateway.core.native_values import typed_array
 from gateway.core.point import Value
+from gateway.core.values.native_values import typed_array
 
 RANK_STEP: Final = 32
 _TYPES: Final = {

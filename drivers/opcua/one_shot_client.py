@@ -9,15 +9,15 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from drivers.opcua import structures
-from drivers.opcua.certificates import Identity
 from drivers.opcua.client_channel import ClientChannel, Security
-from drivers.opcua.password_encryption import PASSWORD_POLICIES, encrypt_password
-from drivers.opcua.security_policies import NONCE_SIZE, NONE_URI, POLICIES
+from drivers.opcua.security.certificates import Identity
+from drivers.opcua.security.password_encryption import PASSWORD_POLICIES, encrypt_password
+from drivers.opcua.security.security_policies import NONCE_SIZE, NONE_URI, POLICIES
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import name_of
 from gateway.aio.environment import current_environment
-from gateway.aio.pump import explain
+from gateway.aio.transport.pump import explain
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
 

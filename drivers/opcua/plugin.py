@@ -14,12 +14,12 @@ if TYPE_CHECKING:
 
     import click
 
-    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
     from gateway.config.site import LinkSpec
     from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
     from gateway.core.trust import TrustStore
+    from gateway.kit.simulate.site import SiteSimulator
 
 
 class OpcUaPlugin(DriverPlugin):
@@ -50,7 +50,7 @@ class OpcUaPlugin(DriverPlugin):
         return OpcUaBrowser
 
     def trust_store(self, link: LinkSpec, config_dir: Path, state: Path) -> TrustStore:
-        from drivers.opcua.trust_store import FolderTrustStore
+        from drivers.opcua.security.trust_store import FolderTrustStore
 
         return FolderTrustStore(link, config_dir, state)
 

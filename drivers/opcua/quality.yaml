@@ -9,20 +9,20 @@ stack: {status: done, how: "in-house sans-IO stack in wire/"}
 
 wire:
   standard structures, compiled on first use: {status: done, proof: [tests/drivers/opcua/wire/test_opcua_structures.py]}
-  malformed messages: {status: done, how: "100,000 corrupted messages are each decoded or rejected, a million in `script/torture --fuzz 100000`; every service also receives complete requests with corrupted fields", proof: [tests/drivers/opcua/test_opcua_fuzz.py]}
+  malformed messages: {status: done, how: "100,000 corrupted messages are each decoded or rejected, a million in `script/torture --fuzz 100000`; every service also receives complete requests with corrupted fields", proof: [tests/drivers/opcua/security/test_opcua_fuzz.py]}
 
-  human-readable requests and responses for `gateway frames`, including encrypted ones: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py]}
+  human-readable requests and responses for `gateway frames`, including encrypted ones: {status: done, proof: [tests/drivers/opcua/security/test_opcua_sessions.py]}
 
 security:
   Basic256Sha256, Aes128-Sha256-RsaOaep, Aes256-Sha256-RsaPss, signed or encrypted: {status: done, how: "asyncua and node-opcua connect with each of them", proof: &interop [tests/drivers/opcua/test_opcua_interop.py]}
-  Eclipse Milo and open62541 clients, with each policy: {status: done, proof: [tests/drivers/opcua/test_opcua_foreign_stacks.py]}
-  token renewal, overlapping tokens, sequence number wrap-around, chunk and message limits: {status: done, proof: [tests/drivers/opcua/test_opcua_channel.py]}
-  certificate checks for validity period, usage, URI, chain and revocation: {status: done, proof: [tests/drivers/opcua/test_opcua_certificates.py, tests/drivers/opcua/test_opcua_sessions.py]}
-  an alarm 90 days before the gateway's certificate expires: {status: done, how: "the alarm clears when the certificate is replaced", proof: [tests/drivers/opcua/client/test_opcua_certificate_alarm.py, tests/system/test_opcua_server.py]}
-  users with passwords or certificates; anonymous users are rejected: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py, tests/api/users/test_users.py]}
-  wrong passwords delay only the affected user: {status: done, proof: [tests/drivers/opcua/test_opcua_failed_logins.py]}
-  sessions that outlive their connection, and session limits: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py]}
-  GetEndpoints and FindServers return the host that the client requested: {status: done, proof: [tests/drivers/opcua/test_opcua_sessions.py]}
+  Eclipse Milo and open62541 clients, with each policy: {status: done, proof: [tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
+  token renewal, overlapping tokens, sequence number wrap-around, chunk and message limits: {status: done, proof: [tests/drivers/opcua/security/test_opcua_channel.py]}
+  certificate checks for validity period, usage, URI, chain and revocation: {status: done, proof: [tests/drivers/opcua/security/test_opcua_certificates.py, tests/drivers/opcua/security/test_opcua_sessions.py]}
+  an alarm 90 days before the gateway's certificate expires: {status: done, how: "the alarm clears when the certificate is replaced", proof: [tests/drivers/opcua/client/test_opcua_certificate_alarm.py, tests/system/protocols/test_opcua_server.py]}
+  users with passwords or certificates; anonymous users are rejected: {status: done, proof: [tests/drivers/opcua/security/test_opcua_sessions.py, tests/api/users/test_users.py]}
+  wrong passwords delay only the affected user: {status: done, proof: [tests/drivers/opcua/security/test_opcua_failed_logins.py]}
+  sessions that outlive their connection, and session limits: {status: done, proof: [tests/drivers/opcua/security/test_opcua_sessions.py]}
+  GetEndpoints and FindServers return the host that the client requested: {status: done, proof: [tests/drivers/opcua/security/test_opcua_sessions.py]}
   RegisterServer at a discovery server: {status: todo, why: "not implemented yet"}
   elliptic curves: {status: todo, why: "not implemented yet"}
 
@@ -58,7 +58,7 @@ attribute services:
   HistoryRead with Average, TimeAverage, TimeAverage2, Total, Total2, Minimum, Maximum, Minimum2, Maximum2, Range, Count, Start, End, Delta, Interpolative, DurationGood, DurationBad, PercentGood, PercentBad: {status: done, proof: *history}
   aggregates over periods without data and over any number of values, consistent with windows; paged bounds; HA Configuration: {status: done, proof: [tests/drivers/opcua/history/test_opcua_history_limits.py, tests/pipeline/windows/test_same_aggregates.py]}
   an AggregateConfiguration chosen by the client: {status: todo, why: "the server's defaults always apply"}
-  HistoryRead of events, filtered and paged: {status: done, how: "read from the journal, also across a restart", proof: [tests/drivers/opcua/events/test_opcua_event_history.py, tests/system/test_opcua_server.py]}
+  HistoryRead of events, filtered and paged: {status: done, how: "read from the journal, also across a restart", proof: [tests/drivers/opcua/events/test_opcua_event_history.py, tests/system/protocols/test_opcua_server.py]}
   modified values and HistoryUpdate: {status: exempt, why: "the gateway never changes a recorded value; both are rejected as unsupported"}
   annotations, transitions, deviations and bounds as aggregates: {status: todo, why: "not implemented yet"}
 
@@ -73,7 +73,7 @@ subscriptions:
 
 other services:
   device, command and configuration events, with select and where clauses: {status: done, how: "all basic operators are supported; only engineers receive audit events; if events are lost, one event reports the loss", proof: [tests/drivers/opcua/events/test_opcua_events.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
-  alarms and conditions: {status: done, how: "Acknowledge, Confirm, AddComment, shelving, out of service, ConditionRefresh; the alarm lists of node-opcua and asyncua work with them", proof: [tests/drivers/opcua/alarms/test_opcua_alarms.py, tests/drivers/opcua/alarms/test_opcua_alarms_interop.py, tests/system/test_opcua_server.py]}
+  alarms and conditions: {status: done, how: "Acknowledge, Confirm, AddComment, shelving, out of service, ConditionRefresh; the alarm lists of node-opcua and asyncua work with them", proof: [tests/drivers/opcua/alarms/test_opcua_alarms.py, tests/drivers/opcua/alarms/test_opcua_alarms_interop.py, tests/system/protocols/test_opcua_server.py]}
   ConditionBranches, dialogs, Enable and Disable: {status: exempt, why: "an alarm has only one state that awaits operator action, and the configuration alone determines whether the alarm exists"}
   audit events for operator actions on alarms: {status: todo, why: "the alarm's own event names the user who acted; the audit file has the full record"}
   Call, with arguments validated before execution: {status: done, proof: &call [tests/drivers/opcua/test_opcua_call.py, tests/drivers/opcua/test_opcua_subscribe_interop.py]}
@@ -84,10 +84,10 @@ tools:
   gateway probe opcua: {status: done, how: "endpoints, browse, read, write, subscribe, call; also against asyncua's server", proof: [tests/drivers/opcua/test_opcua_probe.py]}
   finding tags in the console: {status: done, how: "against asyncua; continuation points against the gateway's own server", proof: [tests/drivers/opcua/client/test_opcua_client_browse.py]}
   gateway import opcua: {status: done, how: "browses a server and generates devices and tags with type, unit, range and texts, and a device map for machines of the same type", proof: [tests/drivers/opcua/tools/test_opcua_import.py]}
-  probe and import with passwords encrypted by Basic256 or Basic128Rsa15: {status: done, proof: [tests/drivers/opcua/test_opcua_probe_login.py, tests/drivers/opcua/test_opcua_foreign_stacks.py]}
+  probe and import with passwords encrypted by Basic256 or Basic128Rsa15: {status: done, proof: [tests/drivers/opcua/test_opcua_probe_login.py, tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
   probe and import over a channel with Basic256 or Basic128Rsa15: {status: todo, why: "only links support these policies; the tools need a newer policy, or --security none"}
-  gateway simulate opcua: {status: done, how: "a gateway with the same configuration reads the simulated server", proof: [tests/system/test_simulated_opcua.py]}
-  gateway opcua certificates, trust, renew: {status: done, proof: [tests/drivers/opcua/test_opcua_certificates.py]}
+  gateway simulate opcua: {status: done, how: "a gateway with the same configuration reads the simulated server", proof: [tests/system/protocols/test_simulated_opcua.py]}
+  gateway opcua certificates, trust, renew: {status: done, proof: [tests/drivers/opcua/security/test_opcua_certificates.py]}
 
 client:
   scale and invalid for members of a structure: {status: todo, why: "the configuration is refused; give the member its own tag"}
@@ -95,7 +95,7 @@ client:
   encoding for a String that is not UTF-8: {status: todo, why: "the key applies only to a ByteString"}
   a quality for NaN in a field of an event: {status: todo, why: "the field is null, and the event stays good"}
   addresses, configuration errors, and the node in `gateway explain`: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_link.py]}
-  tags selected by a path with wildcards: {status: done, how: "discovered on the first connection and remembered afterwards; tested against asyncua's server", proof: [tests/system/test_discovered_tags.py, tests/config/test_discovered_tags.py, tests/runtime/test_discovered_tags.py]}
+  tags selected by a path with wildcards: {status: done, how: "discovered on the first connection and remembered afterwards; tested against asyncua's server", proof: [tests/system/reloads/test_discovered_tags.py, tests/config/resolve/test_discovered_tags.py, tests/runtime/discovery/test_discovered_tags.py]}
   renumbered nodes, and queued values at a reload: {status: done, proof: [tests/conformance/test_opcua_changes.py]}
   an inhibit holds for a path and a NodeId of one node: {status: todo, why: "only for discovered tags; inhibit both tags"}
   subscriptions that stay open across a reload: {status: done, proof: [tests/conformance/test_opcua_changes.py]}
@@ -106,8 +106,8 @@ client:
   a read after each write, and GoodClamped: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_recovery.py]}
   quality, types, operation limits, writes in the node's data type with read-back: {status: done, how: "against node-opcua's server", proof: &outages [tests/drivers/opcua/client/test_opcua_client_outages.py]}
   broken and unresponsive connections; the gap is filled from the server's history without duplicates: {status: done, proof: *outages}
-  history that is written late, coarse timestamps, clocks that are days off or were adjusted, queue overflows: {status: done, how: "each value arrives exactly once, tested with random disconnections; also after a start from a real journal", proof: [tests/drivers/opcua/client/test_opcua_client_gaps.py, tests/drivers/opcua/client/test_opcua_client_start.py]}
-  backfill of a long outage resumes if the gateway stops while reading it alongside live values: {status: done, how: "each value arrives exactly once, even if the gateway is killed at any moment or several outages are nested", proof: [tests/drivers/opcua/client/test_opcua_client_kills.py, tests/system/test_opcua_client.py]}
+  history that is written late, coarse timestamps, clocks that are days off or were adjusted, queue overflows: {status: done, how: "each value arrives exactly once, tested with random disconnections; also after a start from a real journal", proof: [tests/drivers/opcua/client/test_opcua_client_gaps.py, tests/drivers/opcua/client/backfill/test_opcua_client_start.py]}
+  backfill of a long outage resumes if the gateway stops while reading it alongside live values: {status: done, how: "each value arrives exactly once, even if the gateway is killed at any moment or several outages are nested", proof: [tests/drivers/opcua/client/test_opcua_client_kills.py, tests/system/protocols/test_opcua_client.py]}
   servers that lose subscriptions, create nodes late, limit items or request size, or send malformed responses: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_servers.py]}
   nodes that appear late or return, limits on Publish requests, revised queues and intervals in the status: {status: done, proof: &recovery [tests/drivers/opcua/client/test_opcua_client_recovery.py]}
   subscriptions that continue after an outage: {status: done, how: "uses the same session or TransferSubscriptions, with Republish", proof: [tests/drivers/opcua/client/test_opcua_client_recovery.py, tests/drivers/opcua/client/test_opcua_client_trust.py]}
@@ -117,18 +117,18 @@ client:
   standby servers tested in advance, a warning before a server's certificate expires: {status: done, proof: &trust [tests/drivers/opcua/client/test_opcua_client_trust.py]}
   Basic256 and Basic128Rsa15, only if configured explicitly: {status: done, how: "against asyncua's server", proof: *trust}
   ServerState and ServiceLevel: {status: todo, why: "not read; quality comes from each value's status, and a standby server is used only when the connection fails"}
-  on-demand read of all tags of a device: {status: done, proof: [tests/console/test_reading_now.py]}
-  values from before the gateway started: {status: done, how: "read starting from the last value in the journal; the test kills the gateway three times", proof: [tests/system/test_opcua_client.py]}
+  on-demand read of all tags of a device: {status: done, proof: [tests/console/operating/test_reading_now.py]}
+  values from before the gateway started: {status: done, how: "read starting from the last value in the journal; the test kills the gateway three times", proof: [tests/system/protocols/test_opcua_client.py]}
   values from history are marked in payloads: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_outages.py, tests/uplink/mqtt/test_past_values.py]}
   serving arrays, UInt64 and DateTime: {status: done, how: "against asyncua's client; the tests of several dimensions use no client", proof: [tests/conversions/test_every_type.py, tests/conversions/test_native_encoding.py]}
   reading and writing arrays and structures, including server-defined types: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_structures.py, tests/drivers/opcua/test_opcua_custom_types.py]}
   method calls; events, including alarms that are already active, and events missed in an outage from the server's history: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_methods.py]}
   CPU time per received value: {status: done, how: "at most half of what asyncua's own handler needs", proof: [tests/drivers/opcua/client/test_opcua_client_cost.py]}
-  types that servers before version 1.04 describe in a dictionary: {status: done, how: "against Eclipse Milo and asyncua", proof: [tests/drivers/opcua/test_opcua_type_lookup.py, tests/drivers/opcua/test_opcua_foreign_stacks.py]}
+  types that servers before version 1.04 describe in a dictionary: {status: done, how: "against Eclipse Milo and asyncua", proof: [tests/drivers/opcua/test_opcua_type_lookup.py, tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
   bit fields, fixed lengths and opaque types in a type dictionary: {status: todo, why: "tags of these types have bad quality, with the reason"}
-  matrices and extreme values, read and written back: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_values.py, tests/drivers/opcua/test_opcua_foreign_stacks.py]}
+  matrices and extreme values, read and written back: {status: done, proof: [tests/drivers/opcua/client/datatypes/test_opcua_client_values.py, tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
   a key for text that is not UTF-8: {status: todo, why: "such text has uncertain quality, and U+FFFD replaces each lost character"}
-  Eclipse Milo and open62541 servers, with each policy: {status: done, proof: [tests/drivers/opcua/test_opcua_foreign_stacks.py]}
+  Eclipse Milo and open62541 servers, with each policy: {status: done, proof: [tests/drivers/opcua/security/test_opcua_foreign_stacks.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance:

@@ -17,7 +17,7 @@ from gateway.core import quality as q
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Layout
 from gateway.core.snapshot import reading_of
-from gateway.core.written_values import WrittenValues
+from gateway.core.values.written_values import WrittenValues
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 WAIT_S: Final = 2.0

@@ -12,38 +12,38 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
-from drivers.opcua.certificate_alarm import CHECK_INTERVAL_NS, CertificateAlarm
-from drivers.opcua.certificates import FOLDER, CertificateFolder, Identity
 from drivers.opcua.channel import ServerChannel, max_chunk_count
 from drivers.opcua.client_connection import ClientConnection
 from drivers.opcua.describe import describe_message
-from drivers.opcua.endpoints import Endpoints, EndpointSettings
-from drivers.opcua.failed_logins import FailedLogins
-from drivers.opcua.logins import Password, Users
 from drivers.opcua.point_services import PointServices
+from drivers.opcua.security.certificate_alarm import CHECK_INTERVAL_NS, CertificateAlarm
+from drivers.opcua.security.certificates import FOLDER, CertificateFolder, Identity
+from drivers.opcua.security.endpoints import Endpoints, EndpointSettings
+from drivers.opcua.security.failed_logins import FailedLogins
+from drivers.opcua.security.logins import Password, Users
 from drivers.opcua.services import Service, ServiceError
 from drivers.opcua.sessions import SESSIONS_MAX, ServerSession, Sessions
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.status_codes import StatusCode, name_of
-from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.environment import current_environment
 from gateway.aio.link_report import server_report
-from gateway.aio.listener import Connection, Listener
-from gateway.aio.threads import Worker
+from gateway.aio.server.listener import Connection, Listener
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
+from gateway.aio.tasks.threads import Worker
 from gateway.api.users.store import Role, UsersError, UserStore
 from gateway.core.alarms import Alarms, ReportedAlarms
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
 from gateway.core.driver import CompiledServer, LinkReport, PastValues
-from gateway.core.duty import OutputGate
 from gateway.core.errors import ConfigError
 from gateway.core.frames import FrameLog
-from gateway.core.fullness import TableLoad, with_tables
+from gateway.core.health.fullness import TableLoad, with_tables
 from gateway.core.ordered_set import OrderedSet
+from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import ServerEventLog
 from gateway.core.tasks import Launch
-from gateway.core.written_values import WrittenValues
+from gateway.core.values.written_values import WrittenValues
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
 

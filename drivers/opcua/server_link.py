@@ -9,13 +9,13 @@ from pydantic import BeforeValidator, Field, WithJsonSchema
 
 from drivers.opcua.methods.method_model import MethodModel
 from gateway.config.form_hints import SECURITY, FormHints
+from gateway.config.keys.networks import NetworkField
 from gateway.config.models import Exposed, Exposure, ServerLink
-from gateway.config.networks import NetworkField
 from gateway.config.values import Host, HostPort, Text
-from gateway.core.conversion import WireForm
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 from gateway.core.point_kind import PointKind
+from gateway.core.values.conversion import WireForm
 
 PORT: Final = 4840
 CONNECTIONS_MAX: Final = 1024

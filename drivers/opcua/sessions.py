@@ -13,16 +13,16 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from drivers.opcua import structures
-from drivers.opcua.endpoints import Endpoints
-from drivers.opcua.logins import Login, Password, TokenContext, Users, check_client, read_token
-from drivers.opcua.security_policies import NONCE_SIZE, POLICIES, sign, verify
+from drivers.opcua.security.endpoints import Endpoints
+from drivers.opcua.security.logins import Login, Password, TokenContext, Users, check_client, read_token
+from drivers.opcua.security.security_policies import NONCE_SIZE, POLICIES, sign, verify
 from drivers.opcua.services import ServiceError
 from drivers.opcua.session_eviction import choose_evicted
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
-from gateway.core.peer_log import PeerLog
+from gateway.core.health.peer_log import PeerLog
 from gateway.core.role import Role
 
 _log = logging.getLogger("gateway.opcua")

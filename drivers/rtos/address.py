@@ -10,7 +10,7 @@ from typing import Annotated, Final, NamedTuple
 
 from pydantic import PlainValidator, WithJsonSchema
 
-from gateway.config.scalars import format_choices, format_value
+from gateway.config.parsing.scalars import format_choices, format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
 

@@ -10,12 +10,12 @@ from drivers.rtos.config import RtosDevice, RtosLink, RtosTag
 from drivers.rtos.key import read_key
 from drivers.rtos.link_plan import LinkPlan, Target
 from firmware_bridge.agent_client import KEY_BYTES
-from gateway.client.layouts import layouts_by_scan
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
+from gateway.kit.layouts import layouts_by_scan
 
 if TYPE_CHECKING:
     from drivers.rtos.driver import RtosDriver

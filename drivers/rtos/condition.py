@@ -6,7 +6,7 @@ from typing import Annotated, Final, NamedTuple
 
 from pydantic import PlainValidator, WithJsonSchema
 
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault, is_name
 from gateway.core.driver import FindValue
 from gateway.core.quality import is_good

@@ -12,15 +12,15 @@ from drivers.rtos.address import AddressField
 from drivers.rtos.condition import ConditionField
 from firmware_bridge.agent_client import GROUP
 from gateway.config.form_hints import MONITORING, SERIAL_CHOICES, FormHints
-from gateway.config.lines import Line, Port, canonical_port
+from gateway.config.keys.lines import Line, Port, canonical_port
+from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import Model, defaults
 from gateway.config.models import Device, Link
-from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host_port
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
+from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
 from gateway.core.point_kind import PointTraits
 

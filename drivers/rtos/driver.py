@@ -19,8 +19,6 @@ from drivers.rtos.points import BoardPoints
 from drivers.rtos.writing import BoardWriter
 from firmware_bridge.agent_client import AgentClient
 from firmware_bridge.board import Board
-from gateway.client.device_health import DeviceHealth
-from gateway.client.polling import Polling, Reading
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -29,6 +27,8 @@ from gateway.core.errors import GatewayError, RemoteProtocolError
 from gateway.core.firmware import FirmwareState
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
+from gateway.kit.device_health import DeviceHealth
+from gateway.kit.polling import Polling, Reading
 
 if TYPE_CHECKING:
     from drivers.rtos.link_plan import LinkPlan

@@ -13,7 +13,7 @@ from firmware_bridge.agent_client import AgentClient
 from firmware_bridge.board import Board, BoardRejectedError
 from firmware_bridge.interface import Pool, Task
 from firmware_bridge.standard import read_pools, read_tasks
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.driver import DiscoveredTagsCallback
 from gateway.core.errors import GatewayError
 

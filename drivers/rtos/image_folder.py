@@ -9,7 +9,7 @@ from typing import Final
 from drivers.rtos.config import FirmwareKeys
 from firmware_bridge.mcuboot import IMAGE_BYTES_MAX, Image, InvalidImageError, check_board, read_image
 from firmware_bridge.signature import check_signature
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 
 FILES_MAX: Final = 100
 

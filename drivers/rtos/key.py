@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from firmware_bridge.agent_client import KEY_BYTES
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 
 
 def read_key(path: str) -> bytes:

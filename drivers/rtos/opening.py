@@ -5,11 +5,11 @@ from __future__ import annotations
 from drivers.rtos.config import RtosLink
 from firmware_bridge.board import Board
 from gateway.aio.endpoint import Opener
-from gateway.aio.serial import SerialOpener
-from gateway.aio.tcp import TcpOpener
-from gateway.aio.udp import UdpOpener
-from gateway.client.link_keys import backoff_of
+from gateway.aio.transport.serial import SerialOpener
+from gateway.aio.transport.tcp import TcpOpener
+from gateway.aio.transport.udp import UdpOpener
 from gateway.core.clock import Clock
+from gateway.kit.link_keys import backoff_of
 
 
 def make_board(name: str, link: RtosLink, clock: Clock) -> Board:

@@ -10,9 +10,9 @@ from gateway.core.plugin import DriverPlugin
 if TYPE_CHECKING:
     import click
 
-    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
     from gateway.core.connection_test import Tester
+    from gateway.kit.simulate.site import SiteSimulator
 
 
 class RtosPlugin(DriverPlugin):

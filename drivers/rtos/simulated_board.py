@@ -12,14 +12,14 @@ from firmware_bridge.interface import Heap, Pool
 from firmware_bridge.simulation.board import SimulatedBoard
 from firmware_bridge.simulation.firmware import Firmware, PointPlan
 from firmware_bridge.simulation.kernel import Acquire, Give, InterruptPlan, Run, TaskPlan
-from gateway.client.simulated_values import (
+from gateway.core.point import Point, Value, ValueType
+from gateway.kit.simulate.simulated_values import (
     ValueGenerator,
     ValueLimits,
     ValueShape,
     generator_for,
     integer_limits,
 )
-from gateway.core.point import Point, Value, ValueType
 
 if TYPE_CHECKING:
     from drivers.rtos.link_plan import LinkPlan

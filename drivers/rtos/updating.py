@@ -24,7 +24,7 @@ from firmware_bridge.mcuboot import Image, InvalidImageError
 from firmware_bridge.update import can_roll_back, read_rollback_warning
 from firmware_bridge.update_machine import NO_JOB, Job, Observation, UpdateMachine
 from firmware_bridge.update_runner import POLL_INTERVAL_S, UpdateRunner, read_images
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms
 from gateway.core.clock import Clock
 from gateway.core.driver import FindValue

@@ -15,16 +15,16 @@ from firmware_bridge.agent_client import AgentClient, BoardRestartedError, Contr
 from firmware_bridge.board import BoardRejectedError, NotSentInTimeError, OutcomeUnknownError
 from firmware_bridge.mcuboot import InvalidImageError
 from firmware_bridge.wire.errors import ACCESS_DENIED
-from gateway.client.command_slots import CommandSlots
-from gateway.client.commands import command_bounds
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.firmware import FirmwareStep, FirmwareWait
-from gateway.core.late_inhibition import inhibition_check
+from gateway.core.pair.late_inhibition import inhibition_check
 from gateway.core.point import Value
-from gateway.core.written_values import is_same_value
+from gateway.core.values.written_values import is_same_value
+from gateway.kit.writes.command_slots import CommandSlots
+from gateway.kit.writes.commands import command_bounds
 
 if TYPE_CHECKING:
     from drivers.rtos.updating import FirmwareUpdater

@@ -11,7 +11,7 @@ from typing import Final
 
 from drivers.s7.items import ITEM_HEADER_BYTES, Item
 from drivers.s7.variable import Area, Variable
-from gateway.core.float32 import shortest_singles
+from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.point import Value
 
 # The largest runs of unused bytes inside a block that are tried. A large gap saves items, a small one saves

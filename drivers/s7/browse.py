@@ -14,12 +14,12 @@ from drivers.s7.errors import ControllerError
 from drivers.s7.mode import ModeWatch
 from drivers.s7.models import S7Link, S7Tag
 from drivers.s7.variable import Area, Variable
-from gateway.aio.pump import explain
-from gateway.client.browse_grid import without_overlaps
+from gateway.aio.transport.pump import explain
 from gateway.core import quality as q
 from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LinkError
+from gateway.kit.browse_grid import without_overlaps
 
 _AREAS: Final = {"DB": Area.DATA_BLOCK, "M": Area.FLAGS, "I": Area.INPUTS, "Q": Area.OUTPUTS}
 _LABELS: Final = (("DB", "Data block"), ("M", "Flags (M)"), ("I", "Inputs (I)"), ("Q", "Outputs (Q)"))

@@ -9,7 +9,7 @@ from drivers.s7.address import parse_address
 from drivers.s7.explain import read_steps, write_steps
 from drivers.s7.link_plan import LinkPlan
 from drivers.s7.variable import Area, format_address
-from gateway.config.maps import RawData, Reading
+from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 

@@ -27,12 +27,12 @@ from drivers.s7.models import S7Link
 from drivers.s7.texts import UNIT_BYTES, string_lengths
 from drivers.s7.variable import Variable
 from gateway.aio.environment import current_environment
-from gateway.aio.pump import explain
-from gateway.client.line_queue import LineQueue
+from gateway.aio.transport.pump import explain
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameDirection
 from gateway.core.gated_driver import NOT_ACTIVE
-from gateway.core.late_inhibition import has_lost_role
+from gateway.core.pair.late_inhibition import has_lost_role
+from gateway.kit.line_queue import LineQueue
 
 logging.getLogger("snap7").setLevel(logging.ERROR)  # the link logs connection events itself
 

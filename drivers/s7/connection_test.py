@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from drivers.s7.blocks import plan_blocks
 from drivers.s7.link_plan import LinkPlan
 from drivers.s7.models import S7Link, format_tsap
-from gateway.aio.pump import explain
+from gateway.aio.transport.pump import explain
 from gateway.config.site import DeviceSpec, Site
 from gateway.core.connection_test import WAIT_S, Claim, ConnectionTest, Tester
 from gateway.core.errors import LinkError

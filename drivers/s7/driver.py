@@ -15,16 +15,16 @@ from drivers.s7.mode import ModeWatch
 from drivers.s7.models import S7Link
 from drivers.s7.scanning import Scan
 from drivers.s7.variable import Variable
-from gateway.client.commands import command_bounds
-from gateway.client.link_keys import backoff_of
-from gateway.client.polled_controller import KEEP_ALIVE_S, PolledController
-from gateway.client.write_outcome import Sending, WriteError
 from gateway.core import quality as q
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameDirection, FrameLog
 from gateway.core.point import Value
 from gateway.core.ports import Sink
+from gateway.kit.link_keys import backoff_of
+from gateway.kit.polled_controller import KEEP_ALIVE_S, PolledController
+from gateway.kit.writes.commands import command_bounds
+from gateway.kit.writes.write_outcome import Sending, WriteError
 
 T = TypeVar("T")
 

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from drivers.s7.variable import Area, Variable
-from gateway.client.browse_grid import Evidence
 from gateway.core import quality as q
 from gateway.core.browse import Candidate, Column
 from gateway.core.point import Value
+from gateway.kit.browse_grid import Evidence
 
 VALUE_BYTES_MAX: Final = 12  # of all types but strings
 _WIDTHS: Final = {1: "B", 2: "W", 4: "D"}

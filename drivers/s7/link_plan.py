@@ -10,16 +10,16 @@ from drivers.s7.blocks import pack, plan_blocks
 from drivers.s7.items import READ_OVERHEAD_BYTES, items_per_request, step_of
 from drivers.s7.models import S7Link, S7Tag
 from drivers.s7.variable import Variable
-from gateway.client.layouts import scan_layouts
-from gateway.client.link_keys import limits_of
-from gateway.config.device_tags import per_template
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.tag import Write
+from gateway.config.tags.device_tags import per_template
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
+from gateway.core.health.line_load import Line, LineDemand
 from gateway.core.limit import Limit
-from gateway.core.line_load import Line, LineDemand
 from gateway.core.point import Layout
+from gateway.kit.layouts import scan_layouts
+from gateway.kit.link_keys import limits_of
 
 PDU_BYTES_MIN: Final = 240  # every CPU supports this size
 

@@ -14,23 +14,23 @@ from drivers.s7.address import BYTE_MAX, WIDTHS, Address, bit_of, parse_address
 from drivers.s7.data_types import CODES, DataType, parse_type
 from drivers.s7.variable import NUMBERED_AREAS, Area, Variable
 from gateway.config.form_hints import DATA_FORMAT, LIMITS, FormHints
-from gateway.config.installing import missing_library
+from gateway.config.keys.reconnect import Reconnect
+from gateway.config.keys.value_keys import wide_encoding_problems
 from gateway.config.kinds import DriverModels
-from gateway.config.local_dates import TimeZoneKey, time_zone_problem
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
-from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
+from gateway.config.plugins.installing import missing_library
+from gateway.config.resolve.local_dates import TimeZoneKey, time_zone_problem
 from gateway.config.tag import Tag
-from gateway.config.value_keys import wide_encoding_problems
 from gateway.config.values import Duration, Host, HostPort, fault
 from gateway.core.dates import LocalDate
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
 from gateway.core.native_type import NativeType
 from gateway.core.outputs import part_of
+from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
-from gateway.core.raw_conversion import ValueForm, integers_of
+from gateway.core.values.raw_conversion import ValueForm, integers_of
 
 PORT: Final = 102  # ISO on TCP, RFC 1006
 _DATES: Final = frozenset({"date", "dt", "dtl", "ldt"})

@@ -9,10 +9,10 @@ from drivers.s7.blocks import Block, group_blocks, pack, plan_blocks
 from drivers.s7.client import S7Client
 from drivers.s7.errors import Cause, ControllerError
 from drivers.s7.variable import Variable
-from gateway.client.reading import Reading, Take
 from gateway.core import quality as q
 from gateway.core.clock import Clock
 from gateway.core.point import Value
+from gateway.kit.reading import Reading, Take
 
 _INVALID: Final = q.BAD | q.INVALID
 _DOUBTFUL: Final = q.UNCERTAIN | q.CONFIG_FAULT

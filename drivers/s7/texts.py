@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core import text_codec
+from gateway.core.encoding import text_codec
 
 WIDE_ENCODING: Final = "utf-16-be"
 UNIT_BYTES: Final = {"char": 1, "string": 1, "wchar": 2, "wstring": 2}  # of a character and of a length

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from drivers.s7.data_types import CODES, DataType
 from drivers.s7.texts import UNIT_BYTES, decode_text, encode_characters, encode_text
 from drivers.s7.times import CODECS
-from gateway.core.float32 import shortest_singles
+from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.point import Value, ValueType
 
 

@@ -11,10 +11,10 @@ from drivers.snmp.models import INDEX, SnmpDevice, SnmpLink, SnmpTag
 from drivers.snmp.values import NoValueError, convert, suggest_type
 from drivers.snmp.walking import Walk
 from drivers.snmp.wire.syntax import COUNTER32, COUNTER64, Failure
-from gateway.client.browsing import POINTS_MAX, raise_first, select
 from gateway.core import quality as q
 from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import LinkError
+from gateway.kit.browsing import POINTS_MAX, raise_first, select
 
 _SUBTREES: Final = (
     ("1.3.6.1", "All objects"),

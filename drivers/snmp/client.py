@@ -17,9 +17,9 @@ from drivers.snmp.session import Session
 from drivers.snmp.wire.ber import NULL, encode_oid
 from drivers.snmp.wire.pdu import GET, Bindings, encode_body
 from drivers.snmp.wire.syntax import Cause, Failure, Raw
-from gateway.client.line_queue import LineQueue
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
+from gateway.kit.line_queue import LineQueue
 
 _log = logging.getLogger("gateway.link")
 _ABSENT_RETRY_NS: Final = 30 * 10**9  # for an object that fails whole requests with noSuchName

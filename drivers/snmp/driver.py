@@ -9,17 +9,17 @@ from drivers.snmp.client import Client
 from drivers.snmp.link_plan import LinkPlan
 from drivers.snmp.scanning import ObjectsTimeoutError, Scan
 from gateway.aio.link_log import LinkLog
-from gateway.client.device_health import DeviceHealth
-from gateway.client.link_keys import limits_of
-from gateway.client.polling import Polling, Reading, Take
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import LinkError
+from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-from gateway.core.wire_counts import WireCounts
+from gateway.kit.device_health import DeviceHealth
+from gateway.kit.link_keys import limits_of
+from gateway.kit.polling import Polling, Reading, Take
 
 
 class SnmpDriver:

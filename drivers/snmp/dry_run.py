@@ -13,7 +13,7 @@ from drivers.snmp.link_plan import Item, LinkPlan
 from drivers.snmp.models import COUNTER_RANGES, parse_oid
 from drivers.snmp.rates import Rate, Sample
 from drivers.snmp.values import NoValueError, convert
-from gateway.config.maps import RawData, Reading
+from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core import quality as q
 from gateway.core.driver import CompiledLink, LinkDriver
 from gateway.core.explain_steps import Read, Step

@@ -8,13 +8,13 @@ from typing import Final, NamedTuple, cast
 
 from drivers.snmp.models import INDEX, SECRET_FILE_KEYS, SnmpDevice, SnmpLink, SnmpTag
 from gateway.aio.tls import TlsFiles
-from gateway.client.credential_files import CredentialFiles
-from gateway.client.layouts import layouts_by_scan
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
-from gateway.core.line_load import Line, LineDemand
+from gateway.core.health.line_load import Line, LineDemand
 from gateway.core.point import Layout
+from gateway.kit.credential_files import CredentialFiles
+from gateway.kit.layouts import layouts_by_scan
 
 PASSWORD_LENGTH_MIN: Final = 8  # RFC 3414 §11.2
 UPTIME: Final = "1.3.6.1.2.1.1.3.0"  # sysUpTime.0, RFC 3418

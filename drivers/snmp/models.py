@@ -11,13 +11,13 @@ from pydantic import ConfigDict, Field, PlainValidator, WithJsonSchema
 from gateway.config.form_hints import DATA_FORMAT, FormHints
 from gateway.config.kinds import DriverModels
 from gateway.config.models import Device, Link, TimeZone
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.tag import Tag
 from gateway.config.tag_overrides import ObsoleteKeys
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text, fault
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
 from gateway.core.native_type import Element, NativeType
+from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
 
 INDEX: Final = "{index}"

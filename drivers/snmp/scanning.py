@@ -12,11 +12,11 @@ from drivers.snmp.models import COUNTER_RANGES
 from drivers.snmp.rates import Rate, Sample
 from drivers.snmp.values import NoValueError, convert, error_of, unchanged_integers
 from drivers.snmp.wire.syntax import ABSENT, COUNTER64, Failure, Raw
-from gateway.client.polling import Reading, Take
 from gateway.core import quality as q
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.point import Layout, Value
+from gateway.kit.polling import Reading, Take
 
 _LOST: Final = q.BAD | q.COMM_LOST
 _NARROW_BITS_PER_S: Final = 10**9

@@ -13,9 +13,9 @@ from drivers.snmp.wire import pdu as wire
 from drivers.snmp.wire.ber import encode_oid
 from drivers.snmp.wire.pdu import Bindings, Pdu
 from drivers.snmp.wire.syntax import Cause, Failure
-from gateway.aio.dns_lookup import Lookup
-from gateway.aio.pump import Traffic, explain
-from gateway.aio.udp import DATAGRAM_BYTES_MAX
+from gateway.aio.transport.dns_lookup import Lookup
+from gateway.aio.transport.pump import Traffic, explain
+from gateway.aio.transport.udp import DATAGRAM_BYTES_MAX
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 

@@ -14,9 +14,9 @@ from drivers.snmp.models import COUNTER_RANGES, SnmpTag
 from drivers.snmp.wire.syntax import Cause, Failure, Raw
 from gateway.core import quality as q
 from gateway.core.dates import LocalDate, format_date, parse_date_ns
-from gateway.core.float32 import shortest_singles
+from gateway.core.encoding.float32 import shortest_singles
+from gateway.core.encoding.text_codec import codec_of, decode_text
 from gateway.core.point import Value
-from gateway.core.text_codec import codec_of, decode_text
 
 _CAUSES: Final = {Cause.ABSENT: q.NO_SUCH_ADDRESS, Cause.ERROR: q.DEVICE_FAILURE, Cause.TIMEOUT: q.COMM_LOST}
 _INTEGERS: Final = {"int": range(-(2**63), 2**64)} | {

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from drivers.sparkplug.link_plan import LinkPlan, plan_device
 from drivers.sparkplug.models import SparkplugLink
-from gateway.client.mqtt.link import link_problems
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.clock import Clock
 from gateway.core.ports import Sink
+from gateway.kit.mqtt.link import link_problems
 
 if TYPE_CHECKING:
     from drivers.sparkplug.driver import SparkplugDriver

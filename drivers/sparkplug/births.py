@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.client.sparkplug.wire.payload import DataType, Metric, Template
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Template
 
 
 class Definition(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -16,20 +16,20 @@ from drivers.sparkplug.models import SparkplugLink, node_filter
 from drivers.sparkplug.source import Source
 from drivers.sparkplug.tags import DOUBTFUL, Resolved
 from drivers.sparkplug.values import datatype_name, read_tag, suggest_tag
-from gateway.client.browsing import select
-from gateway.client.event_batcher import COMM_LOST
-from gateway.client.ignored_input import IgnoredInput
-from gateway.client.mqtt.listen import listen
-from gateway.client.mqtt.subscriber import Delivery, Subscriber
-from gateway.client.sparkplug.wire.native import NATIVE_TYPES
-from gateway.client.sparkplug.wire.payload import Metric
-from gateway.client.sparkplug.wire.protobuf import Malformed
-from gateway.client.sparkplug.wire.readings import read_message
-from gateway.client.sparkplug.wire.topics import MessageType
 from gateway.core import quality as q
 from gateway.core.browse import BrowsePage, BrowseParameter, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import LinkError
 from gateway.core.point import ValueType
+from gateway.kit.browsing import select
+from gateway.kit.event_batcher import COMM_LOST
+from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.mqtt.listen import listen
+from gateway.kit.mqtt.subscriber import Delivery, Subscriber
+from gateway.kit.sparkplug.wire.native import NATIVE_TYPES
+from gateway.kit.sparkplug.wire.payload import Metric
+from gateway.kit.sparkplug.wire.protobuf import Malformed
+from gateway.kit.sparkplug.wire.readings import read_message
+from gateway.kit.sparkplug.wire.topics import MessageType
 
 
 class SparkplugBrowser:

@@ -22,14 +22,7 @@ from drivers.sparkplug.source import Source
 from drivers.sparkplug.tags import DeviceTags, Readings, Resolved
 from drivers.sparkplug.values import TIME_MAX_MS
 from drivers.sparkplug.writing import MetricCommands, Target
-from gateway.aio.waiting import wait_at_most
-from gateway.client.commands import CommandExecutor, command_bounds
-from gateway.client.device_clock import report_clock
-from gateway.client.mqtt.subscriber import Delivery, Subscriber
-from gateway.client.sparkplug.wire.payload import Payload
-from gateway.client.sparkplug.wire.protobuf import Malformed
-from gateway.client.sparkplug.wire.readings import read_message
-from gateway.client.sparkplug.wire.topics import Address, MessageType
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.clock import NS_PER_S, Clock
@@ -45,6 +38,13 @@ from gateway.core.driver import (
 from gateway.core.errors import LinkError
 from gateway.core.formatting import first_few
 from gateway.core.ports import Receipt, Sink
+from gateway.kit.device_clock import report_clock
+from gateway.kit.mqtt.subscriber import Delivery, Subscriber
+from gateway.kit.sparkplug.wire.payload import Payload
+from gateway.kit.sparkplug.wire.protobuf import Malformed
+from gateway.kit.sparkplug.wire.readings import read_message
+from gateway.kit.sparkplug.wire.topics import Address, MessageType
+from gateway.kit.writes.commands import CommandExecutor, command_bounds
 
 COMMANDS_AT_ONCE: Final = 16  # per device
 SUPERVISE_INTERVAL_NS: Final = 500_000_000

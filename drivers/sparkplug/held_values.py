@@ -12,15 +12,15 @@ from drivers.sparkplug.births import Definition, Entry
 from drivers.sparkplug.host import WITHOUT_TAG
 from drivers.sparkplug.source import Source
 from drivers.sparkplug.tags import DeviceTags, Readings
-from gateway.client.ignored_input import IgnoredInput
-from gateway.client.mqtt.held_messages import HeldMessage, HeldMessages
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.sparkplug.wire.payload import Payload, encode_payload
-from gateway.client.sparkplug.wire.readings import read_message
 from gateway.core.batch import Batch, Cause
 from gateway.core.clock import Clock
 from gateway.core.formatting import first_few
 from gateway.core.ports import Receipt
+from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.mqtt.held_messages import HeldMessage, HeldMessages
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.sparkplug.wire.payload import Payload, encode_payload
+from gateway.kit.sparkplug.wire.readings import read_message
 
 
 class _Record(msgspec.Struct, frozen=True):

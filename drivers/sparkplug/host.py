@@ -15,15 +15,15 @@ from drivers.sparkplug.births import Birth, Entry, bd_seq_of, define
 from drivers.sparkplug.models import SparkplugLink
 from drivers.sparkplug.source import Source
 from drivers.sparkplug.tags import DOUBTFUL, DeviceTags, Readings, Resolved
-from gateway.client.event_batcher import COMM_LOST
-from gateway.client.ignored_input import IgnoredInput
-from gateway.client.sparkplug.wire.commands import REBIRTH
-from gateway.client.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
-from gateway.client.sparkplug.wire.topics import NAMESPACE, Address, MessageType
 from gateway.core import quality as q
 from gateway.core.batch import Cause
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.formatting import duration, truncate
+from gateway.kit.event_batcher import COMM_LOST
+from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.sparkplug.wire.commands import REBIRTH
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
+from gateway.kit.sparkplug.wire.topics import NAMESPACE, Address, MessageType
 
 REBIRTH_DELAY_MAX_NS: Final = 60 * NS_PER_S
 UNDEFINED: Final = "undefined metrics"

@@ -6,10 +6,10 @@ from typing import Final
 
 import msgspec
 
-from gateway.client.mqtt.wire.packets import Will
-from gateway.client.sparkplug.wire.commands import HostState, read_state
-from gateway.client.sparkplug.wire.topics import HostVersion, state_topic
 from gateway.core.clock import Clock
+from gateway.kit.mqtt.wire.packets import Will
+from gateway.kit.sparkplug.wire.commands import HostState, read_state
+from gateway.kit.sparkplug.wire.topics import HostVersion, state_topic
 
 
 class StateMessages:

@@ -9,7 +9,7 @@ import msgspec
 
 from drivers.sparkplug import loops
 from drivers.sparkplug.models import SparkplugDevice, SparkplugLink, SparkplugTag, node_filter
-from gateway.config.loops import CommandOutput, TopicInput
+from gateway.config.resolve.loops import CommandOutput, TopicInput
 from gateway.config.site import DeviceSpec, LinkSpec
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 from typing import cast
 
 from drivers.sparkplug.models import SparkplugDevice, SparkplugLink
-from gateway.client.sparkplug.wire.topics import MessageType
-from gateway.config.loops import CommandOutput, TopicInput, peer_name
+from gateway.config.resolve.loops import CommandOutput, TopicInput, peer_name
 from gateway.config.site import DeviceSpec
+from gateway.kit.sparkplug.wire.topics import MessageType
 
 
 def topic_inputs(link: SparkplugLink, devices: Iterable[DeviceSpec]) -> Iterator[TopicInput]:

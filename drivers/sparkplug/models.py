@@ -7,17 +7,17 @@ from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import AfterValidator, Field
 
-from gateway.client.mqtt.link import BrokerLink
-from gateway.client.sparkplug.wire.topics import NAMESPACE, Address, name_error
 from gateway.config.form_hints import MONITORING, TIMING, FormHints
+from gateway.config.keys.publish import Patterns
 from gateway.config.kinds import DriverModels
 from gateway.config.models import Device
-from gateway.config.publish import Patterns
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, Text, fault
 from gateway.core.dates import CountedDate
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
+from gateway.kit.mqtt.link import BrokerLink
+from gateway.kit.sparkplug.wire.topics import NAMESPACE, Address, name_error
 
 
 def _check_id(name: str) -> str:

@@ -1,7 +1,7 @@
 # Features of the Sparkplug driver, and the tests that verify them. done: verified by the listed tests; todo: not
 # implemented; exempt: cannot be tested here, with the reason.
 protocol: Sparkplug B 3.0 and 2.2, as a host application
-stack: {status: done, how: "gateway/client/sparkplug/wire", proof: &values [tests/drivers/sparkplug/test_sparkplug_values.py]}
+stack: {status: done, how: "gateway/kit/sparkplug/wire", proof: &values [tests/drivers/sparkplug/test_sparkplug_values.py]}
 
 peers:
   Eclipse Tahu's client (npm sparkplug-client 3.2.4) with mosquitto: {status: done, proof: &real [tests/drivers/sparkplug/test_sparkplug_peers.py]}

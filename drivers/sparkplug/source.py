@@ -6,10 +6,10 @@ from typing import Final
 
 from drivers.sparkplug.births import Birth, Catalogue, Entry
 from drivers.sparkplug.tags import DeviceTags, Readings, Resolved
-from gateway.client.event_batcher import COMM_LOST
-from gateway.client.sparkplug.wire.payload import Metric
 from gateway.core import quality as q
 from gateway.core.batch import Cause
+from gateway.kit.event_batcher import COMM_LOST
+from gateway.kit.sparkplug.wire.payload import Metric
 
 
 class Source:

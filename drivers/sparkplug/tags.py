@@ -9,16 +9,16 @@ from drivers.sparkplug.births import Entry
 from drivers.sparkplug.link_plan import DevicePlan
 from drivers.sparkplug.samples import split_samples
 from drivers.sparkplug.values import TIME_MAX_MS, read_tag, suggest_tag
-from gateway.client.event_batcher import EventBatcher
-from gateway.client.link_keys import limits_of
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.sparkplug.wire.payload import Metric
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause
 from gateway.core.clock import Clock
 from gateway.core.formatting import first_few, truncate
-from gateway.core.pattern import Where
+from gateway.core.matching.pattern import Where
 from gateway.core.quality import Quality
+from gateway.kit.event_batcher import EventBatcher
+from gateway.kit.link_keys import limits_of
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.sparkplug.wire.payload import Metric
 
 DOUBTFUL: Final = q.UNCERTAIN | q.STALE
 _CONTROLS: Final = ("bdSeq", "Node Control/", "Device Control/")

@@ -7,16 +7,16 @@ import re
 from typing import Any, Final
 
 from drivers.sparkplug.births import Definition, Entry
-from gateway.client.sparkplug.wire.columns import DOCUMENTATION, UNIT
-from gateway.client.sparkplug.wire.payload import DataType, Metric
-from gateway.client.sparkplug.wire.protobuf import Malformed
-from gateway.client.sparkplug.wire.readings import properties_of, read_quality, read_value
 from gateway.core import quality as q
-from gateway.core.float32 import as_singles
+from gateway.core.encoding.float32 import as_singles
 from gateway.core.formatting import rfc3339
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import Quality
-from gateway.core.raw_conversion import array_quality
+from gateway.core.values.raw_conversion import array_quality
+from gateway.kit.sparkplug.wire.columns import DOCUMENTATION, UNIT
+from gateway.kit.sparkplug.wire.payload import DataType, Metric
+from gateway.kit.sparkplug.wire.protobuf import Malformed
+from gateway.kit.sparkplug.wire.readings import properties_of, read_quality, read_value
 from gateway.pipeline.translate.command_value import InvalidPayloadError, parse_json
 
 TIME_MAX_MS: Final = (2**63 - 1) // 10**6  # the journal stores nanoseconds in 64 bits

@@ -11,16 +11,16 @@ from drivers.sparkplug.models import SparkplugLink
 from drivers.sparkplug.source import Source
 from drivers.sparkplug.tags import DeviceTags
 from drivers.sparkplug.values import read_tag, write_metric
-from gateway.client.commands import DeviceCommands
-from gateway.client.mqtt.subscriber import NotPublished, PublishUnconfirmed, Subscriber
-from gateway.client.sparkplug.wire.payload import Payload, encode_payload
-from gateway.client.sparkplug.wire.topics import MessageType
 from gateway.core import quality as q
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.formatting import duration
 from gateway.core.point import Value
-from gateway.core.written_values import is_same_value
+from gateway.core.values.written_values import is_same_value
+from gateway.kit.mqtt.subscriber import NotPublished, PublishUnconfirmed, Subscriber
+from gateway.kit.sparkplug.wire.payload import Payload, encode_payload
+from gateway.kit.sparkplug.wire.topics import MessageType
+from gateway.kit.writes.commands import DeviceCommands
 
 
 class Target(NamedTuple):

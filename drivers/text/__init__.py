@@ -1,4 +1,4 @@
 """The text driver, which reads lines from scales, barcode scanners and instruments.
 
-Start with `driver.py`. It only moves lines: `gateway.client.messages` reads their fields.
+Start with `driver.py`. It only moves lines: `gateway.kit.messages` reads their fields.
 """

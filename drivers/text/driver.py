@@ -14,23 +14,23 @@ from drivers.text.link_plan import LinkPlan
 from drivers.text.models import TextLink
 from gateway.aio.endpoint import STOPPING, Endpoint, Opener, pause
 from gateway.aio.link_report import link_report
-from gateway.aio.serial import SerialOpener
-from gateway.aio.tcp import TcpOpener
-from gateway.client.ignored_input import IgnoredInput
-from gateway.client.link_keys import backoff_of
-from gateway.client.messages.models import NEVER_NS
-from gateway.client.messages.payloads import PayloadError
-from gateway.client.messages.pushing_device import PushingDevice
-from gateway.client.messages.reader import MessageReader
-from gateway.client.messages.selection import UNMATCHED, WITHOUT_FIELDS
+from gateway.aio.transport.serial import SerialOpener
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.driver import CompiledLink, LinkReport
+from gateway.core.health.wire_counts import WireCounts
 from gateway.core.ports import Sink
-from gateway.core.wire_counts import WireCounts
+from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.link_keys import backoff_of
+from gateway.kit.messages.models import NEVER_NS
+from gateway.kit.messages.payloads import PayloadError
+from gateway.kit.messages.pushing_device import PushingDevice
+from gateway.kit.messages.reader import MessageReader
+from gateway.kit.messages.selection import UNMATCHED, WITHOUT_FIELDS
 
 # Limit (Text driver): Lines of one link that wait in memory while the storage is full.
 # Beyond: Further lines are dropped, counted and reported.

@@ -7,13 +7,13 @@ from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import Final, Self, cast
 
 from drivers.text.models import TextDevice, TextLink, to_bytes
-from gateway.client.layouts import device_layout
-from gateway.client.messages.models import STALE_AFTER_NS, message_problems
-from gateway.client.messages.selection import Router, Selector
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.point import Layout
+from gateway.kit.layouts import device_layout
+from gateway.kit.messages.models import STALE_AFTER_NS, message_problems
+from gateway.kit.messages.selection import Router, Selector
 
 
 class LinkPlan:

@@ -8,17 +8,17 @@ from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import AfterValidator, Field
 
-from gateway.client.messages.models import MessageKeys, MessageTag, format_where
 from gateway.config.form_hints import SERIAL_CHOICES, FormHints
+from gateway.config.keys.lines import Line, Port, canonical_port
+from gateway.config.keys.reconnect import Reconnect
 from gateway.config.kinds import DriverModels
-from gateway.config.lines import Line, Port, canonical_port
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
-from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import Duration, Host, HostPort, fault
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
+from gateway.core.pair.duty import Output
+from gateway.kit.messages.models import MessageKeys, MessageTag, format_where
 
 # Limit (Text driver): Bytes in a line.
 # Beyond: The line is dropped, counted and reported.

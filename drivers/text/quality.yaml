@@ -10,14 +10,14 @@ peers:
 reading:
   delimiters, start marks, and overlong or partial lines: {status: done, proof: *lines}
   requests, several devices, equal lines and a full storage: {status: done, proof: *driver}
-  columns and patterns: {status: done, proof: [tests/client/messages/test_message_model.py]}
+  columns and patterns: {status: done, proof: [tests/kit/messages/test_message_model.py]}
   lines without a delimiter, checksums, acknowledgements, flow control: {status: todo, why: "not implemented"}
   parity and framing errors: {status: exempt, why: "a pseudo-terminal cannot produce them; only the port's settings are tested"}
   the echo of a request without a line end: {status: todo, why: "it becomes the start of the response"}
   a space after the sign, without columns or a pattern: {status: todo, why: "the tag is bad/invalid; name one column"}
   devices that connect to the gateway, UDP, TLS: {status: todo, why: "not implemented"}
   keeping the connection while a reload changes the link's devices:
-    {status: done, proof: [tests/drivers/text/test_text_reload.py, tests/system/test_reload_message_links.py]}
+    {status: done, proof: [tests/drivers/text/test_text_reload.py, tests/system/reloads/test_reload_message_links.py]}
   lines that wait for storage when the link stops: {status: todo, why: "they are lost, and their number is logged"}
   a time outside the list of records: {status: todo, why: "the time of arrival is used, and the status says so"}
 

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Final
 
 from firmware_bridge.simulation.board import SimulatedBoard
-from gateway.aio.datagrams import DatagramTransport
-from gateway.aio.pump import Pump
+from gateway.aio.transport.datagrams import DatagramTransport
+from gateway.aio.transport.pump import Pump
 from gateway.core.clock import Clock
 
 

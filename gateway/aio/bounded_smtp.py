@@ -7,7 +7,7 @@ import socket
 import ssl
 from typing import Any, Final
 
-from gateway.aio.exchange import Exchange
+from gateway.aio.transport.exchange import Exchange
 
 # Limit (Notifications): All replies of a mail server in one session.
 # Beyond: The attempt fails and is retried.

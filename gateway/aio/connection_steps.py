@@ -12,13 +12,13 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.aio.dns_lookup import Lookup
 from gateway.aio.endpoint import Opener
 from gateway.aio.openers import stream_opener
-from gateway.aio.pump import Pump, Traffic, explain
 from gateway.aio.tls import TlsFiles, client_context, server_context
-from gateway.config.certificate_keys import CERTIFICATE_KEYS
-from gateway.config.proxy import HttpProxy
+from gateway.aio.transport.dns_lookup import Lookup
+from gateway.aio.transport.pump import Pump, Traffic, explain
+from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS
+from gateway.config.keys.proxy import HttpProxy
 from gateway.config.values import HostPort
 from gateway.core.connection_test import WAIT_S, ConnectionTest
 from gateway.core.errors import LinkError
@@ -98,7 +98,7 @@ class RawConnection:
         """Return None: the caller sets its own timeouts."""
         return None
 
-    # gateway.aio.pump.Owner
+    # gateway.aio.transport.pump.Owner
 
     def link_up(self) -> None:
         """Send nothing on connect."""

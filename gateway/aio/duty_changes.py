@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 
-from gateway.core.duty import OutputGate
+from gateway.core.pair.duty import OutputGate
 
 
 @asynccontextmanager

@@ -7,17 +7,17 @@ import enum
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from gateway.aio.backoff import Backoff
 from gateway.aio.link_log import LinkLog
-from gateway.aio.pump import Owner, Pump, Traffic, explain, unsent_level
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.tasks.waiting import wait_at_most
+from gateway.aio.transport.pump import Owner, Pump, Traffic, explain, unsent_level
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.components import ListenerLoad
 
 # re-exported for users of `Endpoint.state`
 from gateway.core.driver import LinkState as LinkState  # noqa: PLC0414
 from gateway.core.gated_driver import OWNS_BUS
+from gateway.core.health.components import ListenerLoad
 
 STABLE_NS: Final = 5_000_000_000  # a connection that lasted this long resets the backoff
 _BRIEF_NS: Final = 1_000_000_000  # a shorter connection that achieved nothing was futile

@@ -107,19 +107,19 @@ class Environment:
 
     def available_memory_bytes(self) -> int | None:
         """Return the memory that is available to new allocations, or None if it is unknown."""
-        from gateway.aio.memory import available_bytes
+        from gateway.aio.host.memory import available_bytes
 
         return available_bytes()
 
     def trim_heap(self) -> None:
         """Return freed memory to the operating system. Blocks."""
-        from gateway.aio.memory import trim_heap
+        from gateway.aio.host.memory import trim_heap
 
         trim_heap()
 
     def busy_ns(self) -> int:
         """Return the total time that the calling thread has spent running or waiting for a CPU."""
-        from gateway.aio.busy import busy_ns
+        from gateway.aio.host.busy import busy_ns
 
         return busy_ns()
 
@@ -150,13 +150,13 @@ class Environment:
         return open_database(path, tables)
 
     def job_queue(self, name: str) -> JobQueue:
-        """Return a new queue for a `gateway.aio.threads.Worker`. Its thread starts with the first job."""
+        """Return a new queue for a `tasks.threads.Worker`. Its thread starts with the first job."""
         from gateway.aio.thread_queue import ThreadQueue
 
         return ThreadQueue(name)
 
     def detached_queue(self, name: str) -> DetachedQueue:
-        """Return a new queue for a `gateway.aio.detached_worker.DetachedWorker`."""
+        """Return a new queue for a `gateway.aio.tasks.detached_worker.DetachedWorker`."""
         from gateway.aio.thread_queue import DaemonQueue
 
         return DaemonQueue(name)

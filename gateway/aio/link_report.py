@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final, Protocol
 
-from gateway.aio.pump import Traffic
-from gateway.core.components import ListenerLoad
+from gateway.aio.transport.pump import Traffic
 from gateway.core.driver import DeviceReport, DeviceState, LinkReport, LinkState
-from gateway.core.wire_counts import WireCounts
+from gateway.core.health.components import ListenerLoad
+from gateway.core.health.wire_counts import WireCounts
 
 _NONE: Final[Mapping[str, int]] = {}
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import ssl
 from typing import TYPE_CHECKING
 
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.transport.tcp import TcpOpener
 
 if TYPE_CHECKING:
-    from gateway.aio.proxy import ProxyOpener
-    from gateway.config.proxy import HttpProxy
+    from gateway.aio.http.proxy import ProxyOpener
+    from gateway.config.keys.proxy import HttpProxy
 
 
 def stream_opener(
@@ -18,6 +18,6 @@ def stream_opener(
     """Return an `Opener` for `host:port`, with TLS if there is a context, through `proxy` if there is one."""
     if proxy is None:
         return TcpOpener(host, port, tls=tls)
-    from gateway.aio.proxy import ProxyOpener  # only sites with a proxy need the HTTP parser
+    from gateway.aio.http.proxy import ProxyOpener  # only sites with a proxy need the HTTP parser
 
     return ProxyOpener(host, port, proxy, tls=tls)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from gateway.aio.endpoint import Opener
-from gateway.aio.pump import Pump
+from gateway.aio.transport.pump import Pump
 
 
 class RoundRobinOpener:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import ConfigError
 
 

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from gateway.api.request import ApiError, Response, json_response
-from gateway.core.change_plan import Plan
+from gateway.core.changes.change_plan import Plan
 
 PLAN_PATH: Final = "/v1/plan"
 DESCRIPTION_BYTES_MAX: Final = 16 << 20

@@ -22,7 +22,7 @@ from gateway.api.handlers import (
 from gateway.api.request import ApiError, Listener, Request, Response
 from gateway.api.route import ANYBODY, Fallback, Route
 from gateway.core.command import CommandResult
-from gateway.pipeline.translate.command import PAYLOAD_BYTES_MAX, STATUS_CODES, build_reply
+from gateway.pipeline.translate.commands.command import PAYLOAD_BYTES_MAX, STATUS_CODES, build_reply
 
 PATH: Final = "/v1/commands"
 BODY_BYTES_MAX: Final = PAYLOAD_BYTES_MAX

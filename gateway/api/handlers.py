@@ -9,7 +9,7 @@ from typing import Final
 
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route_table import V1
-from gateway.config.features import features
+from gateway.config.plugins.features import features
 
 SOCKET_ONLY: Final = "changes are only accepted through the socket `control` in the state directory"
 _BUILTIN_PATHS: Final = (

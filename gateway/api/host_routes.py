@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.commands import CommandResource
 from gateway.api.http_commands import HttpCommands
-from gateway.api.http_frames import frame_routes
 from gateway.api.lines import network_link_routes
 from gateway.api.losses import loss_routes
 from gateway.api.monitoring import StatusResource, history_routes
@@ -15,6 +14,7 @@ from gateway.api.rejected import rejected_message_routes
 from gateway.api.reload import reload_routes
 from gateway.api.route import Fallback, Route
 from gateway.api.tag_access import TagAccess
+from gateway.api.web.http_frames import frame_routes
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.delivery.losses import LossRegister

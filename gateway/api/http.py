@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Final
 
 from gateway.aio.control_socket import open_control_socket
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.hosts import is_loopback
-from gateway.api.http_connection import CONNECTIONS_MAX, HttpConnection
 from gateway.api.v1_router import V1Router
-from gateway.core.admission import ConnectionTable
+from gateway.api.web.http_connection import CONNECTIONS_MAX, HttpConnection
 from gateway.core.bounded import Bound, Level
-from gateway.core.components import ListenerLoad
+from gateway.core.health.admission import ConnectionTable
+from gateway.core.health.components import ListenerLoad
 from gateway.core.ordered_set import OrderedSet
 
 _log = logging.getLogger("gateway.api")

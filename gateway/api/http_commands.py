@@ -6,15 +6,15 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from gateway.aio.eager import start_eagerly
+from gateway.aio.tasks.eager import start_eagerly
 from gateway.core.clock import Clock
 from gateway.core.command import AgeProof, Arrival, CommandResult, Outcome, Policy
 from gateway.core.point import Point
 from gateway.core.point_kind import PointKind
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.translate.command import RejectedCommand
-from gateway.pipeline.translate.command_group import ParsedMessage
+from gateway.pipeline.translate.commands.command import RejectedCommand
+from gateway.pipeline.translate.commands.command_group import ParsedMessage
 
 # time to wait for a command's result; after it, the response reports the progress so far
 RESULT_TIMEOUT_S: Final = 30.0

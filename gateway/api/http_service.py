@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final, Protocol, runtime_checkable
 
 from gateway.aio.control_socket import SOCKET
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.host_routes import host_routes
 from gateway.api.http import HttpServer
 from gateway.api.ports import Ports
@@ -15,8 +15,8 @@ from gateway.api.route_table import V1, RouteTable, feature_routes
 from gateway.api.v1_router import V1Router
 from gateway.config.values import HostPort
 from gateway.core.bounded import Level
-from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import GatewayError
+from gateway.core.health.components import Component, ComponentKind
 from gateway.core.service import HEALTHY, Service, ServiceHealth
 
 

@@ -11,8 +11,8 @@ from gateway.api.query import audit_name, parameters, printable_parameter
 from gateway.api.query_types import about
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.core.accounting import DataLosses
 from gateway.core.errors import StorageError
+from gateway.core.health.accounting import DataLosses
 from gateway.core.role import Role
 from gateway.pipeline.delivery.losses import LossRegister
 

@@ -14,7 +14,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from gateway.api.receiver_metrics import receiver_families
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
 from gateway.pipeline.bridges.status import BridgeStatus
 from gateway.pipeline.views.source import (
     ComponentStatus,

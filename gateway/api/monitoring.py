@@ -10,7 +10,7 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.handlers import complete_future
 from gateway.api.query_types import HistoryRowsQuery
 from gateway.api.request import ApiError, Listener, Request, Response, json_response

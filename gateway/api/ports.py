@@ -8,23 +8,23 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 import msgspec
 
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.change.snapshot import GatewaySnapshot, Probing
+from gateway.config.parsing.sources import Sources
 from gateway.config.site import Site
-from gateway.config.sources import Sources
-from gateway.core.change_plan import Plan
+from gateway.core.changes.change_plan import Plan
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader, LinkDriver
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.plan.compiled import Compiled
-from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult
+from gateway.pipeline.plan.trial.config_dry_run import ConfigDryRunResult
 from gateway.pipeline.views.source import UplinkStatus
 
 if TYPE_CHECKING:  # imported on the first configuration change
     from gateway.change.transaction import Transaction
-    from gateway.core.shared_state import Confirm, SharingDriver
+    from gateway.core.pair.shared_state import Confirm, SharingDriver
 
 T = TypeVar("T")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.core.accounting import Account
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.accounting import Account
+from gateway.core.health.metrics import Family, Sample
 from gateway.pipeline.views.source import Status
 
 _TERMS: Final = (

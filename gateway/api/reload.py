@@ -16,7 +16,7 @@ from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
 from gateway.core.role import Role
 
 if TYPE_CHECKING:  # the command line imports this module
-    from gateway.aio.threads import Worker
+    from gateway.aio.tasks.threads import Worker
     from gateway.api.ports import Configuration
 
 RELOAD_PATH: Final = "/v1/reload"

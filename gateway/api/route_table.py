@@ -12,7 +12,7 @@ import msgspec
 
 from gateway.api.request import ApiError, Listener
 from gateway.api.route import Fallback, Route
-from gateway.config.features import InstalledFeature, features
+from gateway.config.plugins.features import InstalledFeature, features
 from gateway.core.errors import InvariantError
 
 if TYPE_CHECKING:  # the console has a table too, but no ports

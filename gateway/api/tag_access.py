@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.handlers import bad_request, complete_future
 from gateway.api.http_commands import UNFINISHED, HttpCommands
 from gateway.api.operators import NAME_CHARACTERS_MAX
@@ -17,24 +17,24 @@ from gateway.api.request import ApiError, Listener, Request, Response, json_resp
 from gateway.api.route import Route
 from gateway.api.tag_lookup import complete_name, select_tags, unknown_tag_message
 from gateway.core.command import SET, CommandResult, RefusalCause
-from gateway.core.conversion import step_operation
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.point_kind import PointKind
 from gateway.core.role import Role
+from gateway.core.values.conversion import step_operation
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.status.status import Status
-from gateway.pipeline.translate.command import (
-    PAYLOAD_BYTES_MAX,
-    ParsedCommand,
-    RejectedCommand,
-)
-from gateway.pipeline.translate.command_fields import ID_CHARACTERS_MAX, requested_action
 from gateway.pipeline.translate.command_value import (
     InvalidPayloadError,
     parse_json,
     quote_input,
     value_from_text,
 )
+from gateway.pipeline.translate.commands.command import (
+    PAYLOAD_BYTES_MAX,
+    ParsedCommand,
+    RejectedCommand,
+)
+from gateway.pipeline.translate.commands.command_fields import ID_CHARACTERS_MAX, requested_action
 from gateway.pipeline.views.source import to_json_value
 from gateway.pipeline.views.tag_access import TagValues, WriteResult
 

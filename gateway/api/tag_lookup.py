@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Final
 
-from gateway.config.scalars import closest_match
-from gateway.core.pattern import EXCLUDE
+from gateway.config.parsing.scalars import closest_match
+from gateway.core.matching.pattern import EXCLUDE
 from gateway.core.point import Layout
 from gateway.pipeline.translate.command_value import quote_input
 from gateway.pipeline.translate.match import Match, check_match

@@ -8,8 +8,8 @@ from typing import Protocol, TypeAlias
 import msgspec
 
 from gateway.api.ports import Ports
-from gateway.config.features import features
-from gateway.config.packages import PluginError, load_guarded
+from gateway.config.plugins.features import features
+from gateway.config.plugins.packages import PluginError, load_guarded
 from gateway.config.site import Site
 from gateway.pipeline.flow.uplink import CommandMessage
 

@@ -10,8 +10,8 @@ from urllib.parse import unquote
 
 import msgspec
 
-from gateway.aio.cancellation import stray_cancellation_as_error
-from gateway.aio.threads import WorkerClosedError
+from gateway.aio.tasks.cancellation import stray_cancellation_as_error
+from gateway.aio.tasks.threads import WorkerClosedError
 from gateway.api.handlers import not_allowed, not_served
 from gateway.api.request import ApiError, Listener, Request, Response
 from gateway.api.route import Route, Upload, check_response

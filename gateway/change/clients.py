@@ -8,7 +8,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator, Sequence
 
-from gateway.core.components import ListenerAccess
+from gateway.core.health.components import ListenerAccess
 
 
 def locked_out_clients(

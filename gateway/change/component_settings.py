@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from gateway.change.probes import Check, check_target
 from gateway.config.document_models import ProbeTarget
-from gateway.config.features import features
+from gateway.config.plugins.features import features
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 

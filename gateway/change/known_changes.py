@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from gateway.config.features import InstalledFeature, features
+from gateway.config.plugins.features import InstalledFeature, features
 from gateway.disk.file_set import PENDING_CONFIRMATION
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change

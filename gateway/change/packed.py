@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.change_plan import Description
-from gateway.core.outline import Outline, TagOutline
+from gateway.core.changes.change_plan import Description
+from gateway.core.changes.outline import Outline, TagOutline
 
 UNPACKED_BYTES_MAX: Final = 64 << 20
 _VERSION: Final = 1

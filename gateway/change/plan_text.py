@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from gateway.core.change_plan import Consequence, Impact
+from gateway.core.changes.change_plan import Consequence, Impact
+from gateway.core.changes.removal import name_list
 from gateway.core.formatting import format_count
-from gateway.core.removal import name_list
 
 _log = logging.getLogger("gateway.config")
 

@@ -10,17 +10,17 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from gateway.aio.blocking_call import BlockingCall
-from gateway.aio.exchange import Exchange
-from gateway.aio.pump import explain
-from gateway.aio.tcp import socket_address
+from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.aio.tls import TlsFileError, TlsFiles, client_context
+from gateway.aio.transport.exchange import Exchange
+from gateway.aio.transport.pump import explain
+from gateway.aio.transport.tcp import socket_address
 from gateway.change.snapshot import Probing, Reach
 from gateway.config.document_models import ProbeTarget
-from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import GatewayError
 from gateway.core.tasks import Launch
+from gateway.core.timing.backoff import BasicBackoff
 
 CONNECT_S: Final = 5.0
 PROBE_S: Final = 20.0  # timeout for a whole probe, including the name lookup
@@ -115,7 +115,7 @@ def _connect(target: ProbeTarget) -> socket.socket:
     if target.proxy is None:
         return socket.create_connection((target.host, target.port), CONNECT_S)
     from gateway.aio.http.handshake import HEADER_BYTES_MAX
-    from gateway.aio.proxy import open_tunnel
+    from gateway.aio.http.proxy import open_tunnel
 
     exchange = Exchange(timeout_s=CONNECT_S, bytes_max=HEADER_BYTES_MAX)
     return open_tunnel(target.proxy, exchange, target.host, target.port)

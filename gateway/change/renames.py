@@ -11,8 +11,8 @@ import msgspec
 from gateway.change.baseline import Baseline
 from gateway.change.packed import unpack
 from gateway.change.snapshot import ComponentSnapshot, GatewaySnapshot
+from gateway.core.changes.outline import Succession
 from gateway.core.identity import Entry, match
-from gateway.core.outline import Succession
 
 _log = logging.getLogger("gateway.configuration")
 

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from gateway.core.components import ListenerAccess
+from gateway.core.health.components import ListenerAccess
 
 SNAPSHOT_PATH: Final = "/v1/snapshot"  # GET ?probe=PROBING, on the control socket
 CONSOLE: Final = "server/console"

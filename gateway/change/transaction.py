@@ -19,8 +19,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from gateway.aio.threads import Worker
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.threads import Worker
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.change.backlog import RECHECK_S, RECHECKS, JournalBacklog
 from gateway.change.baseline import Baseline
 from gateway.change.evaluation import HEALTH_TIMEOUT_S_MIN, ChangeEvaluation, Outcome, Verdict

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from gateway.config.editing.operations import Operation
     from gateway.config.editing.workspace import Workspace
     from gateway.config.site import Site
-    from gateway.core.address_moves import Comparison
+    from gateway.core.changes.address_moves import Comparison
 
 _PREVIOUS: Final = click.option(
     "--previous",
@@ -48,8 +48,8 @@ def pin(previous: Path | None, config: Path | None, state: Path | None, *, is_dr
 
     Each tag keeps the address that it had, and a new tag gets a free one.
     """
-    from gateway.config.address_pins import choose_pins
     from gateway.config.editing.pinning import write_pins
+    from gateway.config.resolve.address_pins import choose_pins
     from gateway.core.formatting import format_count
 
     edit, site, comparison = _compare(previous, config, state)
@@ -77,7 +77,7 @@ def accept(previous: Path | None, config: Path | None, state: Path | None, *, is
     Update the clients first: their commands reach other outputs afterwards.
     """
     from gateway.config.editing.operations import Operation
-    from gateway.core.address_moves import acceptance_code
+    from gateway.core.changes.address_moves import acceptance_code
 
     edit, _, comparison = _compare(previous, config, state)
     operations = []
@@ -96,8 +96,8 @@ def _compare(
 ) -> tuple[ConfigEdit, Site, Comparison]:
     from gateway.cli.config_edit import ConfigEdit
     from gateway.config.load import load
-    from gateway.config.served_tables import served_table
-    from gateway.core.address_moves import Comparison, EarlierTable
+    from gateway.config.resolve.served_tables import served_table
+    from gateway.core.changes.address_moves import Comparison, EarlierTable
     from gateway.disk.atomic_file import AtomicFile
     from gateway.disk.filesystem import RealFileSystem
     from gateway.disk.state_directory import SERVED_ADDRESSES, default_state_dir

@@ -14,33 +14,35 @@ from gateway.core.feature import CliCommand, Heading
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-    from gateway.config.features import InstalledFeature
+    from gateway.config.plugins.features import InstalledFeature
 
 # The references are relative to this package. Each names a command, or a function that builds one from the
 # installed drivers or features.
 BUILTIN_COMMANDS: Final = {
     "addresses": CliCommand("addresses:addresses", "set up", "Pin served addresses, or accept their move."),
-    "check": CliCommand("check:check", "set up", "Check a configuration for errors."),
+    "check": CliCommand("planning.check:check", "set up", "Check a configuration for errors."),
     "import": CliCommand(
         "importing:import_command", "set up", "Import register lists and foreign configurations."
     ),
     "init": CliCommand("init:init", "set up", "Write a starter configuration and print the setup address."),
-    "maps": CliCommand("maps:maps_", "set up", "List the device maps available to `use:`."),
-    "plan": CliCommand("plan:plan", "set up", "Estimate link, network and disk load."),
+    "maps": CliCommand("planning.maps:maps_", "set up", "List the device maps available to `use:`."),
+    "plan": CliCommand("planning.plan:plan", "set up", "Estimate link, network and disk load."),
     "points": CliCommand("points:points", "set up", "Export the signal list of a configuration."),
     "rename": CliCommand("rename:rename", "set up", "Rename a device, tag, uplink or link."),
-    "schema": CliCommand("schema:schema", "set up", "Write the configuration's JSON Schema for editors."),
+    "schema": CliCommand(
+        "planning.schema:schema", "set up", "Write the configuration's JSON Schema for editors."
+    ),
     "test-maps": CliCommand(
-        "map_cases:test_maps", "set up", "Run the test cases of maps and configurations."
+        "planning.map_cases:test_maps", "set up", "Run the test cases of maps and configurations."
     ),
     "user": CliCommand("user:user", "set up", "Manage the users of the console and of servers."),
-    "console": CliCommand("console:console", "run", "Serve the web console of a gateway."),
+    "console": CliCommand("consoles.console:console", "run", "Serve the web console of a gateway."),
     "container": CliCommand(
         "container.command:container", "run", "Run as a container, and check that it is alive."
     ),
     "reload": CliCommand("reload:reload", "run", "Apply the edited configuration to the running gateway."),
     "run": CliCommand("run:run", "run", "Run the gateway."),
-    "service": CliCommand("service:service", "run", "Manage the gateway's systemd service."),
+    "service": CliCommand("services.service:service", "run", "Manage the gateway's systemd service."),
     "history": CliCommand("history:history", "inspect", "Show past values or aggregates."),
     "journal": CliCommand("journal:journal", "inspect", "Inspect a journal."),
     "read": CliCommand("tags:read", "inspect", "Show the current values of tags."),
@@ -64,7 +66,9 @@ BUILTIN_COMMANDS: Final = {
     "simulate": CliCommand(
         "driver_commands:simulate", "commission", "Simulate devices for evaluation and tests."
     ),
-    "validate": CliCommand("validate:validate_command", "hospital", "Validate protocol files or messages."),
+    "validate": CliCommand(
+        "planning.validate:validate_command", "hospital", "Validate protocol files or messages."
+    ),
 }
 _FIRST_STEPS: Final = (
     ("gateway demo", "Try it with a simulated plant."),
@@ -89,7 +93,7 @@ def feature_commands() -> FeatureCommands:
     The gateway, its drivers and its built-in features take precedence.
     """
     from drivers.kinds import SHIPPED_DRIVERS
-    from gateway.config.features import features
+    from gateway.config.plugins.features import features
     from gateway.shipped_features import SHIPPED_COMMANDS
 
     installed = features()
@@ -119,7 +123,7 @@ def _conflict_message(feature: InstalledFeature, name: str, holder: str) -> str:
 
 def _load_feature_command(name: str) -> click.Command:
     """Import a feature's command, or return a placeholder command that reports why the import failed."""
-    from gateway.config.packages import PluginError, load_guarded
+    from gateway.config.plugins.packages import PluginError, load_guarded
 
     declared, last_word = feature_commands(), name.rpartition(" ")[2]
     if name in declared.unusable:
@@ -206,7 +210,7 @@ def _declared_help(name: str, owners: Mapping[str, InstalledFeature]) -> tuple[H
 
 def _subcommand_errors(table: Mapping[str, click.Command]) -> Iterator[tuple[str, str]]:
     """Yield the name and the reason for each unavailable `GROUP COMMAND` of a third-party feature."""
-    from gateway.config.features import SHIPPED_NAMES
+    from gateway.config.plugins.features import SHIPPED_NAMES
 
     for name, feature in feature_commands().owners.items():
         parent, _, subcommand = name.rpartition(" ")

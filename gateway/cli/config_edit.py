@@ -13,9 +13,9 @@ from typing import BinaryIO, Final, cast
 from gateway.config.editing.document import EditError
 from gateway.config.editing.operations import Operation, apply_operations
 from gateway.config.editing.workspace import Workspace
-from gateway.config.features import features
 from gateway.config.files import main_file
 from gateway.config.load import ConfigErrors, load
+from gateway.config.plugins.features import features
 from gateway.core.errors import GatewayError
 from gateway.disk.durable import replacing
 from gateway.disk.state_directory import configuration_change

@@ -13,7 +13,7 @@ import click
 import msgspec
 
 from gateway.api.management.discovery_options import Discovery, Tool, ToolOption
-from gateway.config.packages import PluginError
+from gateway.config.plugins.packages import PluginError
 from gateway.pipeline.plan.plugins import drivers_with, load_driver_part
 from gateway.terminal.options import AddressOption
 

@@ -46,7 +46,7 @@ class DriverCommands(MutableMapping[str, click.Command]):
 def _command_of(kind: str, part: str) -> click.Command:
     """Return a driver's command. Raise `KeyError` if it has none."""
     from drivers.kinds import SHIPPED_DRIVERS
-    from gateway.config.packages import PluginError
+    from gateway.config.plugins.packages import PluginError
     from gateway.pipeline.plan.plugins import driver_names, load_driver_part
 
     if kind not in {*SHIPPED_DRIVERS, *driver_names()}:

@@ -14,7 +14,7 @@ from rich.text import Text
 
 from gateway.core.formatting import duration, rounded
 from gateway.core.quality import REASON_NAMES, SPAN_START
-from gateway.pipeline.plan.spreadsheet import csv_cell
+from gateway.pipeline.plan.tables.spreadsheet import csv_cell
 from gateway.pipeline.views.history import GapRow, HistoryAnswer, Row, SpanRow, ValueRow
 from gateway.pipeline.views.source import PlainValue
 

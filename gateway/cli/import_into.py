@@ -11,7 +11,6 @@ import click
 import msgspec
 
 from gateway.cli.config_edit import ConfigFiles
-from gateway.config.bounded_read import read_bounded
 from gateway.config.editing.document import EditError
 from gateway.config.editing.workspace import Workspace
 from gateway.config.files import MAIN_FILE
@@ -22,7 +21,8 @@ from gateway.config.imports.outputs import check_outputs, placed_tags
 from gateway.config.imports.record import Origin, choose_name, read_records, record_file, record_text
 from gateway.config.imports.review import Review
 from gateway.config.load import ConfigErrors, load
-from gateway.config.maps import SITE_MAPS_DIRECTORY
+from gateway.config.mapfiles.maps import SITE_MAPS_DIRECTORY
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.config.site import Site
 from gateway.config.values import is_name
 from gateway.core.errors import ConfigError, GatewayError

@@ -79,7 +79,7 @@ class Importer(NamedTuple):
 
 def importers() -> dict[str, Importer]:
     """Return the importers by format name. If names conflict, a built-in driver wins, otherwise the first."""
-    from gateway.config.packages import PluginError
+    from gateway.config.plugins.packages import PluginError
     from gateway.core.plugin import ImportFormat
     from gateway.pipeline.plan.plugins import drivers_with, load_driver_part
 
@@ -216,8 +216,8 @@ def import_file(
 
     `options` supply what the file itself does not specify. Options that were not given are None.
     """
-    from gateway.config.bounded_read import TABLE_BYTES_MAX, read_bounded
     from gateway.config.imports.record import Origin, identities_of, record_file, record_names, record_text
+    from gateway.config.parsing.bounded_read import TABLE_BYTES_MAX, read_bounded
     from gateway.pipeline.plan.kinds import kinds
 
     try:
@@ -276,7 +276,7 @@ def validate_files(files: Mapping[str, str]) -> list[str]:
 
     from gateway.config.files import MAIN_FILE
     from gateway.config.load import ConfigErrors, check
-    from gateway.config.maps import load_map
+    from gateway.config.mapfiles.maps import load_map
     from gateway.pipeline.maps.device_cases import compile_test_map
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds

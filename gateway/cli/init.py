@@ -31,7 +31,7 @@ def init(directory: Path, listen: str | None, state: Path | None) -> None:
     DIR defaults to the current directory. An existing configuration is never changed.
     """
     from gateway.api.hosts import is_loopback
-    from gateway.cli.console_address import configured_url, invitation, parse_listen
+    from gateway.cli.consoles.console_address import configured_url, invitation, parse_listen
     from gateway.config.load import load
     from gateway.pipeline.plan.kinds import kinds
     from gateway.terminal.locate import connection_error

@@ -28,7 +28,7 @@ def program_words() -> str:
     """Return the shell words that start this installation's `gateway`, which need not be on the PATH."""
     import shutil
 
-    from gateway.aio.children import python_command
+    from gateway.aio.host.children import python_command
 
     started = Path(sys.argv[0])
     if started.name != "gateway":

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from gateway.core.accounting import DataLoss, DataLosses
+from gateway.core.health.accounting import DataLoss, DataLosses
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, state_option
 from gateway.terminal.text import write_out
 

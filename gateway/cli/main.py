@@ -46,7 +46,7 @@ def main() -> None:
         sys.exit(1)
     except ModuleNotFoundError as error:
         from drivers.kinds import DRIVER_LIBRARIES
-        from gateway.config.installing import LIBRARIES, missing_library_message
+        from gateway.config.plugins.installing import LIBRARIES, missing_library_message
 
         if (advice := missing_library_message(error.name, {**LIBRARIES, **DRIVER_LIBRARIES})) is None:
             raise
@@ -64,8 +64,8 @@ def main() -> None:
 
 
 def _print_error(text: str) -> None:
-    from gateway.aio.journald import is_journal
-    from gateway.aio.logs import flush_logs
+    from gateway.aio.host.journald import is_journal
+    from gateway.aio.host.logs import flush_logs
 
     flush_logs()
     # sd-daemon(3) error priority: shown in red and found by `journalctl -p err`

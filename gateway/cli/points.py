@@ -36,12 +36,12 @@ def points(config: Path, form: str, out: Path | None) -> None:
 
     It lists each tag with its description, its source, and its address on each server.
     """
-    from gateway.config.discovered_tags import describe_discovered
     from gateway.config.load import load
+    from gateway.config.resolve.discovered_tags import describe_discovered
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
     from gateway.pipeline.plan.signal_list import signal_list
-    from gateway.pipeline.plan.spreadsheet import csv_table, workbook
+    from gateway.pipeline.plan.tables.spreadsheet import csv_table, workbook
 
     if is_json() and (form != "csv" or out is not None):
         raise click.UsageError("--json prints to standard output: omit --format and --out")

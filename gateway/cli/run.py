@@ -22,7 +22,7 @@ from gateway.disk.state_directory import (
 from gateway.terminal.parameters import config_argument
 
 if TYPE_CHECKING:
-    from gateway.cli.console_child import ConsoleChild
+    from gateway.cli.consoles.console_child import ConsoleChild
     from gateway.config.site import Site
 
 
@@ -55,13 +55,13 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     early_signals: set[int] = set()
     signal.signal(signal.SIGHUP, lambda number, _frame: early_signals.add(number))
 
-    from gateway.aio.heap import LongLived, disable_full_collections
+    from gateway.aio.host.heap import LongLived, disable_full_collections
 
     disable_full_collections()  # call this first, so that it also covers the imports below
 
     from gateway.aio.clock import SystemClock
-    from gateway.aio.logs import set_up_logs
-    from gateway.aio.loop import run as run_loop
+    from gateway.aio.host.logs import set_up_logs
+    from gateway.aio.host.loop import run as run_loop
     from gateway.cli.site_state import announce_state, record_state
     from gateway.config.load import load
     from gateway.core.formats import GATEWAY
@@ -151,7 +151,7 @@ def _register(state: Path) -> None:
 
 def _console_child(state: Path) -> ConsoleChild:
     """Return the supervisor of a console that is stopped when this process exits."""
-    from gateway.cli.console_child import ConsoleChild
+    from gateway.cli.consoles.console_child import ConsoleChild
 
     console = ConsoleChild(state)
     atexit.register(console.stop)
@@ -163,8 +163,8 @@ def _run_requested_steps(config: Path, state: Path) -> None:
 
     An error aborts the start, as the state may be inconsistent.
     """
-    from gateway.config.features import features
-    from gateway.config.packages import load_guarded
+    from gateway.config.plugins.features import features
+    from gateway.config.plugins.packages import load_guarded
 
     for feature in features().usable:
         for file, reference in feature.declared.before_start.items():

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final, Literal
 import click
 import msgspec
 
-from gateway.core.accounting import Account
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import count, duration, format_count
+from gateway.core.health.accounting import Account
 from gateway.terminal.control_options import JSON_OPTION
 from gateway.terminal.text import echo, table, write_out
 from gateway.terminal.url_option import gateway_options, search_hint

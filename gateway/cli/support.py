@@ -24,7 +24,7 @@ from gateway.terminal.text import echo
 from gateway.terminal.url_option import gateway_options
 
 if TYPE_CHECKING:
-    from gateway.config.inventory import Inventory
+    from gateway.config.secrets.inventory import Inventory
     from gateway.disk.gateway_user import GatewayUser
     from gateway.disk.root_reads import RootReads
 
@@ -72,8 +72,8 @@ def write_support(file: Path, *, config: Path | None, url: str, state: Path | No
     """
     import zipfile
 
-    from gateway.config.inventory import Inventory, read_inventory
-    from gateway.config.secret_redaction import mask_known_secrets, secret_values
+    from gateway.config.secrets.inventory import Inventory, read_inventory
+    from gateway.config.secrets.secret_redaction import mask_known_secrets, secret_values
     from gateway.disk.root_reads import DENIED, RootReads
     from gateway.pipeline.plan.kinds import kinds
 
@@ -157,9 +157,9 @@ def _configuration(config_path: Path, inventory: Inventory | ConfigError, reads:
     """Yield the configuration's YAML files and the output of `gateway check`, but not the files that they
     refer to.
     """
+    from gateway.config.editing.yaml_files import SUFFIXES
     from gateway.config.files import main_file
-    from gateway.config.inventory import Inventory
-    from gateway.config.yaml_files import SUFFIXES
+    from gateway.config.secrets.inventory import Inventory
 
     files: tuple[Path, ...] = (main_file(config_path),)
     if isinstance(inventory, Inventory):
@@ -180,7 +180,7 @@ def _configuration(config_path: Path, inventory: Inventory | ConfigError, reads:
 
 def _check(config_path: Path, reads: RootReads) -> bytes | Exception:
     """Run `gateway check`. Its errors quote files, so root runs it as the gateway's user."""
-    from gateway.aio.children import python_command
+    from gateway.aio.host.children import python_command
     from gateway.config.files import main_file
 
     command = python_command("-m", "gateway.cli.main", "check", str(config_path))
@@ -200,8 +200,8 @@ def _temporary_credentials(config_dir: Path, reads: RootReads) -> Iterator[str]:
     """
     import tempfile
 
-    from gateway.config.bounded_read import SECRET_BYTES_MAX, read_regular
     from gateway.config.credentials import FOLDER, PREFIX, SERVICE_CREDENTIALS
+    from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_regular
 
     files: dict[str, bytes] = {}
     running = [("", SERVICE_CREDENTIALS)] if config_dir.absolute() == INSTALLED_CONFIG else []
@@ -221,9 +221,9 @@ def _temporary_credentials(config_dir: Path, reads: RootReads) -> Iterator[str]:
 
 
 def _without_secrets(path: Path, reads: RootReads) -> bytes:
-    from gateway.config.bounded_read import read_bounded
-    from gateway.config.hidden_secrets import STARS
-    from gateway.config.inline_secrets import find_secrets, replace_secrets
+    from gateway.config.parsing.bounded_read import read_bounded
+    from gateway.config.secrets.hidden_secrets import STARS
+    from gateway.config.secrets.inline_secrets import find_secrets, replace_secrets
     from gateway.pipeline.plan.kinds import kinds
 
     with reads.activate():

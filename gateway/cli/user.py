@@ -168,8 +168,8 @@ def _revoke_tokens(store: UserStore, name: str, role: Role | None) -> None:
     import asyncio
 
     from gateway.aio.clock import SystemClock
-    from gateway.api.management.token_revocation import revoke_feature_tokens
-    from gateway.api.management.tokens import Tokens
+    from gateway.api.management.auth.token_revocation import revoke_feature_tokens
+    from gateway.api.management.auth.tokens import Tokens
     from gateway.api.users.store import normalise_name
     from gateway.terminal.access_audit import audit_user
 

@@ -13,23 +13,23 @@ from typing import Final, Self
 
 import msgspec
 
-from gateway.aio.supervisor import Supervisor
-from gateway.cluster.byzantine_member import ClientCommand, CommandResult
-from gateway.cluster.byzantine_watch import WATCH_TIMEOUT_S, ByzantineWatch
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.cluster.consensus.pbft import sizes
 from gateway.cluster.consensus.pbft.keys import Keys, has_valid_signature
 from gateway.cluster.consensus.pbft.keys import sign_message as sign
 from gateway.cluster.consensus.pbft.messages import ENCODER, Reply, Request
 from gateway.cluster.consensus.pbft.replies import agreed_result
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.link import Link, open_link
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.quorum_reader import QuorumReader
+from gateway.cluster.remote.byzantine_watch import WATCH_TIMEOUT_S, ByzantineWatch
+from gateway.cluster.remote.link import Link, open_link
+from gateway.cluster.remote.quorum_reader import QuorumReader
+from gateway.cluster.server.byzantine_member import ClientCommand, CommandResult
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.cluster.wire.frames import ClientRequest, KeyValue, RangeRequest, Signed, Vouch
 from gateway.cluster.wire.watch import Update
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
 TIMEOUT_S: Final = 30.0  # long enough for a view change, with a margin

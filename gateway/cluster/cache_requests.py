@@ -8,12 +8,12 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.clients import REQUEST_TIMEOUT_NS
-from gateway.cluster.member import Member
-from gateway.cluster.queries import RESULT_KEYS_MAX, look_up
-from gateway.cluster.requests import Rejection, UnknownOutcome
-from gateway.cluster.store import Store
+from gateway.cluster.server.member import Member
+from gateway.cluster.server.requests import Rejection, UnknownOutcome
+from gateway.cluster.state.queries import RESULT_KEYS_MAX, look_up
+from gateway.cluster.state.store import Store
+from gateway.cluster.state.watchers import Watchers
 from gateway.cluster.subscriptions import Subscriptions
-from gateway.cluster.watchers import Watchers
 from gateway.cluster.wire.caching import (
     KEYS_END,
     PIECE_BYTES_MAX,

@@ -17,11 +17,11 @@ from typing import Final, Self, TypeAlias
 import msgspec
 
 from gateway.cluster.consensus.strategy import NOBODY, NodeId
-from gateway.cluster.lease import Lease
-from gateway.cluster.link import RESPONSE_TIMEOUT_NS, Link, NoAnswer, RequestFactory, open_link
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.queries import RESULT_KEYS_MAX
-from gateway.cluster.watch import Watch
+from gateway.cluster.remote.lease import Lease
+from gateway.cluster.remote.link import RESPONSE_TIMEOUT_NS, Link, NoAnswer, RequestFactory, open_link
+from gateway.cluster.remote.watch import Watch
+from gateway.cluster.state.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Close, Delete, Open, Operation, Outcome, Put
 from gateway.cluster.wire.files import (
@@ -34,9 +34,9 @@ from gateway.cluster.wire.files import (
 )
 from gateway.cluster.wire.frames import ClientRequest, KeyValue, RangeRequest, Reply
 from gateway.cluster.wire.watch import Compacted, Update, WatchCursor
-from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
+from gateway.core.timing.backoff import BasicBackoff
 
 __all__ = ["ClusterClient", "Compacted", "Lease", "NoAnswer", "RangeResult", "Update", "end_of"]
 

@@ -10,10 +10,10 @@ from typing import Final
 
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import NOBODY, Members, NodeId
-from gateway.cluster.log import GroupId
-from gateway.cluster.node import Node
+from gateway.cluster.membership.state_loss import StateLossCheck
 from gateway.cluster.peers import Peers
-from gateway.cluster.state_loss import StateLossCheck
+from gateway.cluster.server.log import GroupId
+from gateway.cluster.server.node import Node
 from gateway.cluster.wire.frames import Condition
 from gateway.core.errors import GatewayError
 from gateway.disk.writer import Writer

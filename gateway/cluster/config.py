@@ -8,13 +8,13 @@ from typing import Annotated, Final, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
-from gateway.config.certificate_keys import all_or_none_problems
 from gateway.config.faults import locate
-from gateway.config.links import named_files
+from gateway.config.keys.certificate_keys import all_or_none_problems
+from gateway.config.keys.networks import is_local
 from gateway.config.model import Model
-from gateway.config.networks import is_local
-from gateway.config.reading import Reading
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
+from gateway.config.resolve.links import named_files
+from gateway.config.resolve.reading import Reading
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
 from gateway.core.errors import Problem
 

@@ -11,9 +11,9 @@ FEATURE: Final = Feature(
     requires=("forecasts",),
     sections={
         "cluster": Section("config:ClusterSection", read="config:read_cluster"),
-        "cache": Section("cache.config:CacheSection", read="cache.config:read_cache"),
-        "storage": Section("storage.config:StorageSection", read="storage.config:read_storage"),
-        "sites": Section("storage.sites.config:SitesSection", read="storage.sites.config:read_sites"),
+        "cache": Section("settings.cache:CacheSection", read="settings.cache:read_cache"),
+        "storage": Section("settings.storage:StorageSection", read="settings.storage:read_storage"),
+        "sites": Section("settings.sites:SitesSection", read="settings.sites:read_sites"),
     },
     routes={
         "/v1/cluster": "api:routes",

@@ -12,11 +12,11 @@ import os
 from collections.abc import Callable, Iterator
 from typing import Final, Protocol, TypeVar
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.request import ApiError, FileBody, Request, Response, json_response
 from gateway.cluster.api import PAUSED_COPY, Applied, ClusterRequest, ClusterSource, KeysView, KeyView
-from gateway.cluster.contents import Contents, NewContent
-from gateway.cluster.link import NoAnswer
+from gateway.cluster.files.contents import Contents, NewContent
+from gateway.cluster.remote.link import NoAnswer
 from gateway.cluster.wire.commands import KEY_BYTES_MAX
 from gateway.cluster.wire.files import ANY_TYPE, FILE_BYTES_MAX, FileReference, checked_size, checked_type
 from gateway.core.errors import GatewayError, StorageError

@@ -10,17 +10,17 @@ from typing import Final, Protocol
 
 import msgspec
 
-from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium, Peer
-from gateway.aio.pump import Pump
+from gateway.aio.server.listener import Connection, EvictionPolicy, Limits, Listener, Medium, Peer
 from gateway.aio.tls import TlsFiles, client_context, server_context
-from gateway.cluster.admission import LOST_STATE_REASON
+from gateway.aio.transport.pump import Pump
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.state_loss import StateLossCheck
+from gateway.cluster.membership.admission import LOST_STATE_REASON
+from gateway.cluster.membership.state_loss import StateLossCheck
 from gateway.cluster.wire.frames import ClientHello, ClientRequest, Condition, Hello, Reply
 from gateway.cluster.wire.sessions import Event, Received, Receiver, RequestsReceived, SnapshotReceived
-from gateway.core.admission import Phase
 from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.health.admission import Phase
 
 _log = logging.getLogger("gateway.cluster")
 

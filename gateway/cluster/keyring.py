@@ -30,7 +30,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import ConfigError
 
 CODE_BYTES: Final = 16

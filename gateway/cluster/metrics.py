@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
 from gateway.pipeline.views.source import ClusterView
 
 

@@ -9,13 +9,13 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, RestoredWhen
-from gateway.aio.pump import Pump, Traffic
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.transport.pump import Pump, Traffic
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.incoming import Identity, member_dns_name
-from gateway.cluster.state_loss import StateLossCheck
+from gateway.cluster.membership.state_loss import StateLossCheck
 from gateway.cluster.wire.frames import VERSION, Condition, Hello
 from gateway.cluster.wire.sessions import (
     QUEUE_BYTES_MAX,

@@ -5,11 +5,11 @@ protocol: replicated key-value store of 1 to 7 gateways; Raft as described by On
 stack: {status: done, how: "custom cores, log, store and transport, see docs/development/cluster.md"}
 
 store:
-  put, delete, compare, transactions, ranges, leases, sessions: {status: done, proof: [tests/cluster/test_store.py]}
+  put, delete, compare, transactions, ranges, leases, sessions: {status: done, proof: [tests/cluster/state/test_store.py]}
   linearizable under loss, delay, partitions, crashes and clock errors: {status: done, how: "simulated", proof: [tests/simulation/test_simulated_cluster.py, tests/simulation/test_mutants.py]}
-  clients watch keys, and get every revision once and in order even if their member is killed: {status: done, proof: [tests/cluster/test_watching.py, tests/cluster/test_watch_client.py, tests/cluster/test_watching_members.py]}
+  clients watch keys, and get every revision once and in order even if their member is killed: {status: done, proof: [tests/cluster/state/test_watching.py, tests/cluster/test_watch_client.py, tests/cluster/test_watching_members.py]}
   "`gateway cluster watch`": {status: done, proof: [tests/cluster/test_watch_command.py]}
-  keys that are deleted when their client goes away (leases): {status: done, proof: [tests/cluster/test_lease.py]}
+  keys that are deleted when their client goes away (leases): {status: done, proof: [tests/cluster/remote/test_lease.py]}
   a running watch detects a restored store that has reused its revision: {status: done, proof: [tests/cluster/cache/test_slow_line.py]}
   a cache notices that `cluster` names another cluster: {status: todo, why: "it serves the old values, with their age, until it reaches the new cluster, and sends its queue there"}
   a cached key that changes but is not read expires: {status: todo, why: "a change from the store counts as a use for `keep`"}
@@ -20,13 +20,13 @@ store:
 files beside the store:
   atomic replacement on every member, even if one is killed midway; a few MB of memory: {status: done, proof: &files [tests/cluster/test_files.py]}
   a gateway outside the cluster, over a connection that breaks midway: {status: done, proof: *files}
-  corrupt, incomplete and oversized files leave nothing behind: {status: done, proof: [tests/cluster/test_contents.py, tests/cluster/test_cluster_files.py]}
-  a file that is corrupt on disk is never served, and is replaced: {status: done, proof: [tests/cluster/test_damaged_files.py]}
+  corrupt, incomplete and oversized files leave nothing behind: {status: done, proof: [tests/cluster/files/test_contents.py, tests/cluster/test_cluster_files.py]}
+  a file that is corrupt on disk is never served, and is replaced: {status: done, proof: [tests/cluster/files/test_damaged_files.py]}
   corruption is detected in files that are never read: {status: todo, why: "a member verifies its copy of a file only when the file is read; unlike objects, files are not scanned periodically"}
   with pbft: {status: exempt, why: "members that do not trust each other do not store files"}
 
 log:
-  after a restart the log has every acknowledged entry, or reports what it lost: {status: done, proof: [tests/cluster/test_member_log.py, tests/cluster/consensus/test_log_model.py, tests/simulation/test_power_cuts.py]}
+  after a restart the log has every acknowledged entry, or reports what it lost: {status: done, proof: [tests/cluster/server/test_member_log.py, tests/cluster/consensus/test_log_model.py, tests/simulation/test_power_cuts.py]}
   all mutants of the code were tested: {status: todo, why: "only some mutants were run; every surviving mutant was reviewed, see docs/development/testing.md"}
 
 real processes:
@@ -40,8 +40,8 @@ real processes:
   snapshot to a file, and a new cluster restored from it: {status: done, proof: [tests/cluster/test_other_algorithms.py]}
 
 refused, and nothing changed:
-  wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/test_rejections.py]}
-  replayed and oversized frames, invalid data, corrupt and older snapshots: {status: done, proof: [tests/cluster/test_rejections.py, tests/cluster/test_cluster_frames.py]}
+  wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/state/test_rejections.py]}
+  replayed and oversized frames, invalid data, corrupt and older snapshots: {status: done, proof: [tests/cluster/state/test_rejections.py, tests/cluster/test_cluster_frames.py]}
   another member's state: {status: done, proof: [tests/cluster/embedded/test_cluster_init.py]}
   all other members reject a duplicate of a member: {status: todo, why: "a member that has not seen the state that the duplicate lacks may accept the duplicate, and then rejects the original"}
   revoked certificates: {status: todo, why: "revocation lists are not read; remove the member from `members`"}
@@ -50,7 +50,6 @@ in the gateway:
   only the leader executes commands: {status: done, proof: [tests/cluster/test_leading_commands.py]}
   a pair does not repeat a command without an id that an unbroken connection delays: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   a pair never repeats a command without an id: {status: todo, why: "a copy that is over 30 s old looks like a new command if the broker delivers it more than 3 s after a reconnection"}
-  a retained value of a pair never goes back in time: {status: todo, why: "an active gateway that reconnects to the broker sends its waiting values as retained, even if its isolated partner has published newer ones"}
   a pair warns of each bridged pulse that it misses: {status: todo, why: "an edge is not seen if the source was not read at the time, as on an exclusive link during a failover"}
   command ids survive a forced period and restarts around it: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py]}
   a forced gateway and its partner share ids without any contact: {status: exempt, why: "no message can carry them; the warning of `force` says so"}
@@ -63,5 +62,5 @@ in the gateway:
   the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, why: "renewals, marks and heartbeats cost about 1.3 % of a core, which makes it 1.5 times; see `script/bench --only 'pair cpu'`"}
   shared inhibits during a rolling update: {status: todo, why: "a member with an older release ignores a confirmed inhibit if it becomes the leader"}
   no client can revoke the lease of a pair: {status: todo, why: "a revocation that is submitted between the grant and the claim, or through a member with an older release, is not checked"}
-  other parts of the gateway are notified of the leader and of decisions: {status: done, proof: [tests/cluster/test_channels.py]}
+  other parts of the gateway are notified of the leader and of decisions: {status: done, proof: [tests/cluster/server/test_channels.py]}
   publish rules that apply only on the leader: {status: todo, why: "values that the other gateways read during a leader change would be late or missing"}

@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.guards import Guards, guard_of_prefix
 from gateway.cluster.replication.intelligent import WAIT
+from gateway.cluster.state.guards import Guards, guard_of_prefix
+from gateway.cluster.state.write_requests import AGENT_WRITES
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Delete, Put
-from gateway.cluster.write_requests import AGENT_WRITES
 from gateway.cluster.write_rules import WriteRules
 
 if TYPE_CHECKING:
-    from gateway.cluster.storage.sites.config import SiteRule
+    from gateway.cluster.settings.sites import SiteRule
 
 LEADS: Final = b"\x00sites/agreement/leads/"  # followed by a rule's `match`: the site that leads those keys
 COMPARING: Final = f"{AGENT_WRITES}, once this site has compared itself with the others".encode()

@@ -14,36 +14,36 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.environment import current_environment
-from gateway.aio.supervisor import Supervisor
-from gateway.aio.threads import Worker
-from gateway.cluster.admission import FIRST_START_WAIT_S, RESTART_WAIT_S, Admission, Advice
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.tasks.threads import Worker
 from gateway.cluster.cache_requests import CacheRequests
-from gateway.cluster.channels import Channels
 from gateway.cluster.clients import execute, staleness_reason
 from gateway.cluster.condition import MemberHealth, MemberRemovedError
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import NOBODY, NodeId, Record, Transfer
-from gateway.cluster.exclusion import Exclusion
+from gateway.cluster.files.member_files import MemberFiles
 from gateway.cluster.incoming import Identity, IncomingConnections
-from gateway.cluster.log import GroupId
-from gateway.cluster.member import Member
-from gateway.cluster.member_files import MemberFiles
-from gateway.cluster.member_io import MemberMessage
-from gateway.cluster.node import GroupSpec, Node
+from gateway.cluster.membership.admission import FIRST_START_WAIT_S, RESTART_WAIT_S, Admission, Advice
+from gateway.cluster.membership.exclusion import Exclusion
+from gateway.cluster.membership.state_loss import SAVE_NS, StateLossCheck, StateLostError
 from gateway.cluster.peers import MemberAddress, Peers
-from gateway.cluster.requests import RequestResult
-from gateway.cluster.snapshots import NewSnapshot
-from gateway.cluster.state_loss import SAVE_NS, StateLossCheck, StateLostError
-from gateway.cluster.watchers import Watchers
+from gateway.cluster.server.channels import Channels
+from gateway.cluster.server.log import GroupId
+from gateway.cluster.server.member import Member
+from gateway.cluster.server.member_io import MemberMessage
+from gateway.cluster.server.node import GroupSpec, Node
+from gateway.cluster.server.requests import RequestResult
+from gateway.cluster.server.snapshots import NewSnapshot
+from gateway.cluster.state.watchers import Watchers
 from gateway.cluster.wire.files import FileRequest
 from gateway.cluster.wire.frames import ClientRequest, Condition, Reply
 from gateway.cluster.wire.sessions import SnapshotReceived
 from gateway.cluster.write_rules import WriteRules
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError, RemoteProtocolError, StorageError
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 

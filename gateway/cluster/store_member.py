@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from gateway.aio.pump import Pump
+from gateway.aio.transport.pump import Pump
 from gateway.pipeline.views.source import ClusterView
 
 

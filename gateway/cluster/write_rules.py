@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.guards import guard_key
 from gateway.cluster.origin_markers import ReadRange, WriterOrigin
-from gateway.cluster.rejections import KEPT, NOT_HERE, WriteDeniedError
 from gateway.cluster.replication.rules import RuleFinder
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.rejections import KEPT, NOT_HERE, WriteDeniedError
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Transaction, operation_error
 
 if TYPE_CHECKING:
-    from gateway.cluster.storage.sites.config import SiteRule
+    from gateway.cluster.settings.sites import SiteRule
 
 _FIRST: Final = b"\x01"  # keys below this are internal: no rule applies to them
 _AGENT: Final = b"\x00sites/agent"  # every transaction of the site's agent checks this key

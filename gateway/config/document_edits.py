@@ -10,7 +10,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 from gateway.config.form_hints import FormHints
 from gateway.config.model import Model
 from gateway.config.models import TimeZone
-from gateway.config.scalars import format_choices, format_value
+from gateway.config.parsing.scalars import format_choices, format_value
 from gateway.config.secret_marks import NotSecret
 from gateway.config.values import fault
 from gateway.core.errors import Problem

@@ -12,14 +12,14 @@ from pydantic import Field
 
 from gateway.config.document_edits import EditStep, LookupTables
 from gateway.config.document_edits import Texts as Texts  # noqa: PLC0414 - plug-ins import it from here
-from gateway.config.documents import DocumentMap
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.patients import PatientsSection
+from gateway.config.keys.proxy import HttpProxy
+from gateway.config.mapfiles.documents import DocumentMap
 from gateway.config.model import Model
 from gateway.config.models import TimeZone
-from gateway.config.patients import PatientsSection
-from gateway.config.proxy import HttpProxy
 from gateway.config.values import Size
-from gateway.core.document_envelope import SENDER_ADDRESS
+from gateway.core.documents.document_envelope import SENDER_ADDRESS
 
 ANY_FILE: Final = "file"
 """Document type for opaque files, whose content is not parsed."""

@@ -14,8 +14,8 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.config.scalars import ScalarError, resolve
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.scalars import ScalarError, resolve
+from gateway.config.parsing.tree import FilePosition
 
 PLACEHOLDER_HOST: Final = "192.0.2.1"  # for a source without an address; reserved by RFC 5737
 

@@ -11,17 +11,17 @@ from typing import Any, Final, get_origin
 
 from pydantic import ValidationError
 
-from gateway.config.mistakes import (
+from gateway.config.model import Model
+from gateway.config.parsing.mistakes import (
     instead_of_switch,
     split_number,
     with_decimal_point,
     with_space,
     with_straight_quotes,
 )
-from gateway.config.model import Model
-from gateway.config.reader import PositionedError
-from gateway.config.scalars import choice, clip, format_choices, format_value
-from gateway.config.tree import (
+from gateway.config.parsing.reader import PositionedError
+from gateway.config.parsing.scalars import choice, clip, format_choices, format_value
+from gateway.config.parsing.tree import (
     FilePosition,
     Mapping,
     Node,
@@ -34,7 +34,7 @@ from gateway.config.tree import (
 from gateway.config.values import NAME_EXPECTED
 from gateway.core.errors import PathPart
 from gateway.core.formatting import first_few
-from gateway.core.pattern import glob
+from gateway.core.matching.pattern import glob
 
 DEVICES_NAMED_MAX: Final = 3  # maximum devices named in a message; the rest are only counted
 SECRETS: Final = frozenset(

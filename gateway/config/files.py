@@ -7,15 +7,15 @@ from typing import Final
 
 from gateway.config import starter
 from gateway.config.faults import Collector, unknown_key_expected
-from gateway.config.feature_sections import TopLevelKeys, top_level_keys
-from gateway.config.features import HOST_NAMED
-from gateway.config.mistakes import interval_of
+from gateway.config.parsing.mistakes import interval_of
+from gateway.config.parsing.scalars import clip, format_value
+from gateway.config.parsing.sources import Sources
+from gateway.config.parsing.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null
 from gateway.config.permissions import describe_os_error
-from gateway.config.scalars import clip, format_value
+from gateway.config.plugins.feature_sections import TopLevelKeys, top_level_keys
+from gateway.config.plugins.features import HOST_NAMED
 from gateway.config.secret_marks import LEFT_OUT
-from gateway.config.sources import Sources
-from gateway.config.tag_tables import TableReader, TagTable
-from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null
+from gateway.config.tags.tag_tables import TableReader, TagTable
 from gateway.core.errors import ConfigError
 
 MAIN_FILE: Final = starter.MAIN_FILE

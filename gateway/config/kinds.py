@@ -13,7 +13,7 @@ if TYPE_CHECKING:  # every driver's plugin may import this module, and models ar
     from gateway.config.model import Model
     from gateway.config.models import Device, Exposed, Exposure, Link, ServerLink, Uplink
     from gateway.config.tag import Tag
-    from gateway.core.document import DocumentKind
+    from gateway.core.documents.document import DocumentKind
 
 
 class ServerModels(msgspec.Struct, frozen=True, kw_only=True):

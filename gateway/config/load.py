@@ -13,37 +13,37 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.bridges import Bridges
-from gateway.config.calculated import Calculated
-from gateway.config.callers import callers
 from gateway.config.credentials import FOLDER
-from gateway.config.device_cache import DeviceCache
-from gateway.config.device_patterns import DevicePatterns
-from gateway.config.device_tags import filter_tags
-from gateway.config.device_texts import DeviceTexts
-from gateway.config.devices import Devices
-from gateway.config.discovered_tags import DiscoveredTags
-from gateway.config.exposures import Exposures
 from gateway.config.faults import Collector
 from gateway.config.files import MAIN_FILE, main_file, read_files
-from gateway.config.identities import check_devices, check_receivers, check_rules
-from gateway.config.journal import JournalSection
+from gateway.config.keys.journal import JournalSection
 from gateway.config.kinds import Kinds
-from gateway.config.left_out import leave_out_calculated, leave_out_undiscovered
-from gateway.config.links import Links, uplinks
-from gateway.config.maps import Maps
+from gateway.config.mapfiles.maps import Maps
 from gateway.config.models import GatewaySection, HttpSection
-from gateway.config.read_features import leave_out_tag_keys, read_sections, runnable_command_rules
-from gateway.config.reading import HostSections
-from gateway.config.rules import Rules
-from gateway.config.scalars import format_value
-from gateway.config.sections import read_console, read_scans, read_section
+from gateway.config.parsing.device_texts import DeviceTexts
+from gateway.config.parsing.scalars import format_value
+from gateway.config.parsing.sources import Sources
+from gateway.config.parsing.tree import Mapping, position_of, to_python, without
+from gateway.config.resolve.bridges import Bridges
+from gateway.config.resolve.calculated import Calculated
+from gateway.config.resolve.callers import callers
+from gateway.config.resolve.device_cache import DeviceCache
+from gateway.config.resolve.device_patterns import DevicePatterns
+from gateway.config.resolve.devices import Devices
+from gateway.config.resolve.discovered_tags import DiscoveredTags
+from gateway.config.resolve.exposures import Exposures
+from gateway.config.resolve.identities import check_devices, check_receivers, check_rules
+from gateway.config.resolve.left_out import leave_out_calculated, leave_out_undiscovered
+from gateway.config.resolve.links import Links, uplinks
+from gateway.config.resolve.read_features import leave_out_tag_keys, read_sections, runnable_command_rules
+from gateway.config.resolve.reading import HostSections
+from gateway.config.resolve.rules import Rules
+from gateway.config.resolve.sections import read_console, read_scans, read_section
+from gateway.config.resolve.supplied import read_supplies
 from gateway.config.site import Site
-from gateway.config.sources import Sources
-from gateway.config.supplied import read_supplies
-from gateway.config.tree import Mapping, position_of, to_python, without
-from gateway.config.version import version_of
-from gateway.config.virtual import is_over_time
+from gateway.config.tags.device_tags import filter_tags
+from gateway.config.tags.version import version_of
+from gateway.config.tags.virtual import is_over_time
 from gateway.core.errors import ConfigError, Problem
 from gateway.shipped_features import PAIR_SECTION
 
@@ -124,7 +124,7 @@ def _errors(collector: Collector, sources: Sources, kinds: Kinds) -> tuple[str, 
     if not collector:
         return ()
     # imported lazily, as it imports every section's model
-    from gateway.config.secrets_in_errors import hide_in_errors
+    from gateway.config.secrets.secrets_in_errors import hide_in_errors
 
     return hide_in_errors(collector.errors(), sources.read, kinds)
 
@@ -203,7 +203,9 @@ def _assemble(
     calculated = Calculated(specs)
     has_windows = any(filter_tags(spec.tags, is_over_time) for spec in specs.values())
     if has_windows:
-        from gateway.config.windows import add_instantaneous_tags  # imported only for sites with time windows
+        from gateway.config.resolve.windows import (
+            add_instantaneous_tags,  # imported only for sites with time windows
+        )
 
         add_instantaneous_tags(specs, calculated)
     exposures = Exposures(

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import NAME, NAME_SIZE_MAX, fault
 from gateway.core.errors import Problem
 

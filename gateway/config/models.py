@@ -9,20 +9,20 @@ from zoneinfo import ZoneInfo
 from pydantic import BeforeValidator, Field
 
 from gateway.config import form_layouts
-from gateway.config.alarms import DeviceAlarm
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.alarms import DeviceAlarm
+from gateway.config.keys.publish import Binary, Buffer, Patterns, Publish, Report
+from gateway.config.keys.slow_lines import Budget
 from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, TopicText, defaults
-from gateway.config.publish import Binary, Buffer, Patterns, Publish, Report
-from gateway.config.scalars import format_value
-from gateway.config.slow_lines import Budget
+from gateway.config.parsing.scalars import format_value
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text, fault
+from gateway.core.changes.served_table import Span
 from gateway.core.command_topics import REQUEST, is_direct_method, is_one_topic, one_topic_problems
-from gateway.core.conversion import WireForm
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
+from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
-from gateway.core.served_table import Span
+from gateway.core.values.conversion import WireForm
 
 
 def _zone_name(value: object) -> str:

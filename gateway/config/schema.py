@@ -13,23 +13,23 @@ from typing import Any, Final
 
 from pydantic.json_schema import GenerateJsonSchema, models_json_schema
 
-from gateway.config.bridges import DeviceBridge, ServerBridge
-from gateway.config.console import ConsoleSection
-from gateway.config.feature_sections import (
+from gateway.config.keys.console import ConsoleSection
+from gateway.config.keys.journal import JournalSection
+from gateway.config.keys.publish import Publish
+from gateway.config.kinds import DriverModels, Kinds, ServerModels, driver_endpoint_fields
+from gateway.config.model import Model
+from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
+from gateway.config.plugins.feature_sections import (
     DeclaredSection,
     describe_failure,
     in_order,
     is_shipped,
     section_models,
 )
-from gateway.config.journal import JournalSection
-from gateway.config.kinds import DriverModels, Kinds, ServerModels, driver_endpoint_fields
-from gateway.config.model import Model
-from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
-from gateway.config.publish import Publish
-from gateway.config.repeat import REPEAT_SCHEMA
+from gateway.config.resolve.bridges import DeviceBridge, ServerBridge
+from gateway.config.tags.repeat import REPEAT_SCHEMA
+from gateway.config.tags.virtual import VirtualDevice, VirtualTag
 from gateway.config.values import DURATION_SCHEMA, NAME
-from gateway.config.virtual import VirtualDevice, VirtualTag
 
 Schema = dict[str, Any]
 DIALECT: Final = GenerateJsonSchema.schema_dialect  # https://json-schema.org/draft/2020-12/schema

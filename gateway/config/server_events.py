@@ -9,8 +9,8 @@ import msgspec
 
 from gateway.config.models import Exposure
 from gateway.config.site import ExposedPoint, ExposeRule
+from gateway.core.changes.served_table import HELD_PREFIX
 from gateway.core.point import INTERNAL_PREFIX, Point, ValueType
-from gateway.core.served_table import HELD_PREFIX
 
 
 class ServerEvent(msgspec.Struct, frozen=True, kw_only=True):

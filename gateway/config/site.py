@@ -12,10 +12,9 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from gateway.config.console import ConsoleSection
-from gateway.config.device_tags import filter_tags
-from gateway.config.device_texts import DeviceTexts
-from gateway.config.journal import JournalSection
+from gateway.config.keys.console import ConsoleSection
+from gateway.config.keys.journal import JournalSection
+from gateway.config.keys.publish import Publish
 from gateway.config.models import (
     Commands,
     Device,
@@ -27,19 +26,20 @@ from gateway.config.models import (
     ServerLink,
     Uplink,
 )
-from gateway.config.publish import Publish
-from gateway.config.reuse import reuse_equal
+from gateway.config.parsing.device_texts import DeviceTexts
+from gateway.config.parsing.reuse import reuse_equal
+from gateway.config.parsing.sources import Sources
 from gateway.config.site_section import EventRule, HoldsText, SiteSection
-from gateway.config.sources import Sources
-from gateway.config.tag_spec import TagSpec as TagSpec  # noqa: PLC0414 - drivers import it from here
+from gateway.config.tags.device_tags import filter_tags
+from gateway.config.tags.tag_spec import TagSpec as TagSpec  # noqa: PLC0414 - drivers import it from here
+from gateway.config.tags.virtual import is_read
 from gateway.config.values import HostPort
-from gateway.config.virtual import is_read
-from gateway.core.conversion import Conversion, WireForm
 from gateway.core.errors import InvariantError, PathPart, Problem
 from gateway.core.identity import NO_UIDS, Identities, Uids
-from gateway.core.pair_identity import PairIdentity
+from gateway.core.pair.pair_identity import PairIdentity
 from gateway.core.point import Point, with_device
 from gateway.core.point_kind import PointTraits
+from gateway.core.values.conversion import Conversion, WireForm
 
 Path_ = tuple[PathPart, ...]
 CONTINUOUS = 0
@@ -250,7 +250,9 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
     scans: dict[str, ScanClass]
     devices: dict[str, DeviceSpec]
     written_devices: dict[str, DeviceSpec] | None = None  # set if `devices` have provisional identities
-    device_patterns: dict[str, DeviceSpec] = {}  # not among `devices`: see `gateway.config.device_patterns`
+    device_patterns: dict[
+        str, DeviceSpec
+    ] = {}  # not among `devices`: see `gateway.config.resolve.device_patterns`
     supplied_devices: tuple[str, ...] = ()  # the names of the `devices` whose values a feature supplies
     has_windows: bool = False  # whether any tag uses a time-based function
     uplinks: dict[str, UplinkSpec]
@@ -333,7 +335,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
 
     @cached_property
     def written_identities(self) -> Identities:
-        """The identities that the files state, without those of `gateway.config.provisional_uids`."""
+        """The identities that the files state, without those of `gateway.config.resolve.provisional_uids`."""
         if self.written_devices is None:
             return self.identities
         return Identities({name: device.uids for name, device in self.written_devices.items()})

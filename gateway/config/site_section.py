@@ -8,7 +8,7 @@ from typing import Protocol, runtime_checkable
 import msgspec
 
 from gateway.core.errors import Problem
-from gateway.core.pair_identity import PairIdentity
+from gateway.core.pair.pair_identity import PairIdentity
 from gateway.core.point import Point
 
 

@@ -9,13 +9,13 @@ import msgspec
 from pydantic import Field, WithJsonSchema
 
 from gateway.config import form_layouts
-from gateway.config.alarms import TagAlarm
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.alarms import TagAlarm
+from gateway.config.keys.native_key import NAMED_TYPES, NativeKey, carrier_type, native_problems
+from gateway.config.keys.value_keys import VALUE_KEYS, EncodingKey, InvalidKey, ScaleKey, ValueKeys
 from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, cede_key
-from gateway.config.native_key import NAMED_TYPES, NativeKey, carrier_type, native_problems
 from gateway.config.tag_overrides import ObsoleteKeys
 from gateway.config.tag_parts import Convert, HomeAssistantTag, OutOfRange, OutOfRangeField, Range, Write
-from gateway.config.value_keys import VALUE_KEYS, EncodingKey, InvalidKey, ScaleKey, ValueKeys
 from gateway.config.values import Deadband, Text
 from gateway.core.dates import DateForm
 from gateway.core.errors import Problem
@@ -23,7 +23,7 @@ from gateway.core.limit import OUT_OF_RANGE_QUALITIES, Limit
 from gateway.core.native_type import Element, NativeType
 from gateway.core.point import Priority, ValueType
 from gateway.core.point_kind import PointKind, PointTraits
-from gateway.core.raw_conversion import RawConversion, ValueForm
+from gateway.core.values.raw_conversion import RawConversion, ValueForm
 
 __all__ = [
     "Convert",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, TypeAlias
 
-from gateway.config.tree import FilePosition, Key, Mapping, Node, to_python, without
+from gateway.config.parsing.tree import FilePosition, Key, Mapping, Node, to_python, without
 
 ObsoleteKeys: TypeAlias = Callable[[dict[str, Any], dict[str, Any]], Iterable[str]]
 """Given a template's tag and the merged tag, both unvalidated, returns the keys not to inherit."""

@@ -9,9 +9,9 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config import form_layouts
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.value_keys import PAIR_SCHEMA, parse_number
 from gateway.config.model import Model
-from gateway.config.scalars import format_choices, format_value
-from gateway.config.value_keys import PAIR_SCHEMA, parse_number
+from gateway.config.parsing.scalars import format_choices, format_value
 from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import Problem
 from gateway.core.formatting import exact

@@ -16,7 +16,7 @@ from pydantic import GetCoreSchemaHandler, GetJsonSchemaHandler, StringConstrain
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from gateway.config.credentials import credential_name
-from gateway.config.scalars import clip, format_value
+from gateway.config.parsing.scalars import clip, format_value
 from gateway.config.secret_marks import KEYWORD
 
 NANOSECONDS: Final = {

@@ -17,7 +17,6 @@ from starlette.routing import BaseRoute, Route, WebSocketRoute
 from starlette.types import ASGIApp
 from starlette.websockets import WebSocket
 
-from gateway.api.management.change_subscription import ChangeSubscription
 from gateway.api.management.gateway_link import (
     BACKUP_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
@@ -25,7 +24,8 @@ from gateway.api.management.gateway_link import (
     GatewayUnavailableError,
 )
 from gateway.api.management.openapi import merge_routes
-from gateway.api.management.tag_image import TagImage
+from gateway.api.management.tags.change_subscription import ChangeSubscription
+from gateway.api.management.tags.tag_image import TagImage
 from gateway.api.management.wire import (
     FORMS_TIMEOUT_S,
     NEXT_CHUNK_HEADER,
@@ -37,8 +37,8 @@ from gateway.api.management.wire import (
     Tags,
 )
 from gateway.api.request import ApiError
-from gateway.api.server_tls import NoCertificateError, ServerTls
-from gateway.api.web_connection import connected_ns
+from gateway.api.web.server_tls import NoCertificateError, ServerTls
+from gateway.api.web.web_connection import connected_ns
 from gateway.console.certificate_pages import CertificatePages
 from gateway.console.frame import Frame
 from gateway.console.history_csv import history_csv

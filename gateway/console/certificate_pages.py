@@ -14,7 +14,7 @@ from starlette.routing import Route
 from gateway.api.certificates import CertificateInfo
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.request import ApiError
-from gateway.api.server_tls import NoCertificateError, ServerTls
+from gateway.api.web.server_tls import NoCertificateError, ServerTls
 from gateway.console.request_bodies import read_body
 from gateway.console.responses import to_http_response
 from gateway.console.visitors import Visitors, check_csrf, client_address, proxy_user_of

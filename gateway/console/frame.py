@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from gateway.api.management.tag_image import TagImage, format_value
+from gateway.api.management.tags.tag_image import TagImage, format_value
 from gateway.api.request import ApiError
 from gateway.console.page import FAILED_PANEL, FilledPanel, Page
 from gateway.console.parts import Parts

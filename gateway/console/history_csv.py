@@ -19,7 +19,7 @@ from starlette.responses import Response, StreamingResponse
 from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
 from gateway.console.responses import to_http_response
-from gateway.pipeline.plan.spreadsheet import csv_cell
+from gateway.pipeline.plan.tables.spreadsheet import csv_cell
 
 ROWS: Final = 5000  # rows per request to the gateway
 _VALUES: Final = ("time", "tag", "value", "text", "unit", "quality")

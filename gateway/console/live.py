@@ -11,7 +11,7 @@ from typing import Annotated, Final, Literal
 import msgspec
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
-from gateway.api.management.tag_image import TagImage
+from gateway.api.management.tags.tag_image import TagImage
 from gateway.api.management.wire import AlarmCounts, PlainValue
 from gateway.api.query_types import about
 

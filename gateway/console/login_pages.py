@@ -19,7 +19,7 @@ from gateway.console.page import retry_after_headers
 from gateway.console.responses import to_http_response
 from gateway.console.visitors import Visitors, client_address, is_same_origin
 
-OPENID_RETURN_PATH: Final = "openid-return"  # must match `gateway.api.management.openid`
+OPENID_RETURN_PATH: Final = "openid-return"  # must match `gateway.api.management.auth.openid`
 _STATE_COOKIE: Final = "gateway-openid"  # cookie that proves that the returning browser started the login
 _TARGET_COOKIE: Final = "gateway-openid-to"  # cookie with the page to open after that login
 _TARGET_BYTES_MAX: Final = 2000  # proxies limit the size of headers; a longer target leads to the overview

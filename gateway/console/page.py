@@ -12,9 +12,9 @@ from urllib.parse import urlencode
 import msgspec
 from starlette.requests import Request
 
-from gateway.aio.cancellation import is_cancelling
+from gateway.aio.tasks.cancellation import is_cancelling
 from gateway.api.management.gateway_link import GatewayLink, GatewayUnavailableError
-from gateway.api.management.tag_image import TagImage
+from gateway.api.management.tags.tag_image import TagImage
 from gateway.api.management.wire import Reply
 from gateway.api.request import ApiError, Caller
 from gateway.api.request import Request as ApiRequest

@@ -11,8 +11,8 @@ from typing import Final, get_args
 import msgspec
 from starlette.routing import compile_path
 
-from gateway.config.features import InstalledFeature, features
-from gateway.config.packages import PluginError, load_guarded
+from gateway.config.plugins.features import InstalledFeature, features
+from gateway.config.plugins.packages import PluginError, load_guarded
 from gateway.console.page import Page, Panel, Slot, SystemEntry
 from gateway.core.role import Role
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.api.management.attempts import rate_limit_key
+from gateway.api.management.auth.attempts import rate_limit_key
 from gateway.core.clock import NS_PER_S
-from gateway.core.token_bucket import TokenBucket
+from gateway.core.timing.token_bucket import TokenBucket
 
 PER_S: Final = 200.0
 BURST: Final = 2000.0  # burst size after an idle period

@@ -15,12 +15,12 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.memory import keep_blocks
-from gateway.aio.process import on_stop_signal
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.host.memory import keep_blocks
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.management.wire import ConsoleState, Settings
-from gateway.api.server_tls import NoCertificateError, ServerTls
-from gateway.api.web_server import BACKLOG, WebLimits, WebServer
+from gateway.api.web.server_tls import NoCertificateError, ServerTls
+from gateway.api.web.web_server import BACKLOG, WebLimits, WebServer
 from gateway.console.app import ConsoleApp
 from gateway.core.errors import GatewayError
 

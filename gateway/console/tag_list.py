@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from gateway.api.management.tag_image import Row, TagImage
+from gateway.api.management.tags.tag_image import Row, TagImage
 
 ROWS_MAX: Final = 200  # default number of rows per response
 _LEVELS: Final = {"bad": 0, "uncertain": 1, "good": 2}

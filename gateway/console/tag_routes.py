@@ -12,7 +12,7 @@ from starlette.requests import HTTPConnection
 from starlette.responses import Response
 
 from gateway.api.management.router import Router
-from gateway.api.management.tag_image import Row, TagImage, format_value
+from gateway.api.management.tags.tag_image import Row, TagImage, format_value
 from gateway.api.request import ApiError, Caller, Request, json_response
 from gateway.api.request import Response as Answer
 from gateway.api.route import Route

@@ -13,7 +13,7 @@ from starlette.requests import HTTPConnection
 
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.request import ApiError
-from gateway.api.web_connection import mark_authenticated
+from gateway.api.web.web_connection import mark_authenticated
 from gateway.core.role import Role
 
 CACHE_TTL_S: Final = 2.0  # how long the gateway's validation of a credential is cached

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias, runtime_check
 
 import msgspec
 
-from gateway.core.document import Document, DocumentKind
-from gateway.core.document_envelope import NO_ENVELOPE
+from gateway.core.documents.document import Document, DocumentKind
+from gateway.core.documents.document_envelope import NO_ENVELOPE
 from gateway.core.errors import LinkError, StorageError
 
 if TYPE_CHECKING:  # needed only for annotations

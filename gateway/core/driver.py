@@ -15,14 +15,14 @@ import msgspec
 
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.components import ListenerLoad
 from gateway.core.errors import GatewayError, Problem
 from gateway.core.frames import FrameLog
+from gateway.core.health.components import ListenerLoad
+from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Layout, Value
 from gateway.core.ports import CommandService, CommandTarget, Sink
 from gateway.core.quality import Quality
 from gateway.core.tasks import Launch
-from gateway.core.wire_counts import WireCounts
 
 if TYPE_CHECKING:  # for annotations only
     from pathlib import Path
@@ -478,7 +478,7 @@ class AdaptingDriver(Protocol):
 
 @runtime_checkable
 class DeviceDiscoveryDriver(Protocol):
-    """An `AdaptingDriver` that discovers the devices of patterns: see `gateway.config.device_patterns`."""
+    """An `AdaptingDriver` that discovers the devices of patterns: see `config.resolve.device_patterns`."""
 
     def report_devices_to(self, add_devices: AddDevices) -> None:
         """Set the callback that adds devices to the configuration. Called once, before `run`."""

@@ -59,7 +59,8 @@ class Section(msgspec.Struct, frozen=True):
     """
 
     model: str  # a `gateway.config.model.Model`, also for `gateway schema` and for hiding secrets
-    # `(reading: gateway.config.reading.Reading) -> object` returns what `site.section` finds, or None.
+    # `(reading: gateway.config.resolve.reading.Reading) -> object` returns what `site.section` finds, or
+    # None.
     read: str = ""
     # If not empty, the section is a list of models that every included file may extend. This describes it.
     list_of: str = ""
@@ -69,8 +70,8 @@ class Section(msgspec.Struct, frozen=True):
     # Keys that name entries, so that forms can follow a rename: {"routes.*.from": ("documents.sources",)}.
     # `link`, `uplink` and `match` need no declaration. ("device/tag",) stands for a tag or a pattern.
     references: Mapping[str, tuple[str, ...]] = {}
-    # `(SupplyInput) -> Supply` of `gateway.config.supplied`: devices whose values the feature puts into the
-    # hub as events. It is called before the rules are read, so they can match these devices.
+    # `(SupplyInput) -> Supply` of `gateway.config.resolve.supplied`: devices whose values the feature puts
+    # into the hub as events. It is called before the rules are read, so they can match these devices.
     devices: str = ""
 
 
@@ -173,14 +174,14 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     # `(directory: Path, state: Path, changed: Mapping[str, bytes | None]) -> tuple[str, str] | None`: the
     # author and reason for the configuration's history, if the feature wrote these changed files.
     change_author: str = ""
-    # `(ports: Ports) -> Iterable[gateway.core.shared_state.SharedTable]`: the state that the gateways of a
-    # redundant pair share. It is only called in a pair, before any service starts.
+    # `(ports: Ports) -> Iterable[gateway.core.pair.shared_state.SharedTable]`: the state that the gateways of
+    # a redundant pair share. It is only called in a pair, before any service starts.
     shared_tables: str = ""
-    # `async (ports: Ports, removal: gateway.core.removal.Removal) -> Iterable[str]`: what the feature would
-    # lose with these tags and devices. The change plan lists the warnings. `change_plan` can say more.
+    # `async (ports: Ports, removal: gateway.core.changes.removal.Removal) -> Iterable[str]`: what the feature
+    # would lose with these tags and devices. The change plan lists the warnings. `change_plan` can say more.
     removal_warnings: str = ""
-    # `async (ports: Ports, change: Change) -> Iterable[Consequence]`, of `gateway.core.change_plan`: what a
-    # new configuration does to the feature's state. It must change nothing.
+    # `async (ports: Ports, change: Change) -> Iterable[Consequence]`, of `gateway.core.changes.change_plan`:
+    # what a new configuration does to the feature's state. It must change nothing.
     change_plan: str = ""
     # `(compiled: Compiled) -> msgspec.Struct | None`: what `change.old` and `change.new` return to
     # `change_plan`. It may run in another process, and the result is stored, so it must hold no secret.

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Final, Protocol, runtime_checkable
 
-from gateway.core.duty import Output, OutputGate
+from gateway.core.pair.duty import Output, OutputGate
 
 NOT_ACTIVE: Final = "this gateway is no longer active"
 

@@ -8,10 +8,10 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from gateway.core.aggregates.time_functions import FunctionCall, State
+from gateway.core.aggregates.time_spans import Every
 from gateway.core.point import Point, Value
 from gateway.core.samples import Gap, Sample
-from gateway.core.time_functions import FunctionCall, State
-from gateway.core.time_spans import Every
 
 PointPredicate: TypeAlias = Callable[[str, str], bool]
 """A predicate that selects points by (device, tag)."""

@@ -35,8 +35,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
-from gateway.core.document import DocumentKind
 from gateway.core.document_transport import MakeDestination, MakeSource
+from gateway.core.documents.document import DocumentKind
 from gateway.core.driver import CompiledLink, CompileLink, CompileServer
 from gateway.core.explain_steps import Explainer
 from gateway.core.point import Value
@@ -49,7 +49,7 @@ if TYPE_CHECKING:  # needed only for annotations
 
     from gateway.config.draft import Draft
     from gateway.config.kinds import DocumentModels, DriverModels
-    from gateway.config.maps import RawData, Reading
+    from gateway.config.mapfiles.maps import RawData, Reading
     from gateway.config.site import LinkSpec
     from gateway.core.browse import MakeBrowser
     from gateway.core.connection_test import Tester
@@ -209,7 +209,7 @@ class DriverPlugin:
         return None
 
     def site_simulator(self) -> Callable[[Any], Coroutine[Any, Any, None]] | None:
-        """Return a `gateway.client.simulate.site.SiteSimulator` for this driver's part of `gateway demo
+        """Return a `gateway.kit.simulate.site.SiteSimulator` for this driver's part of `gateway demo
         plant`.
         """
         return None
@@ -244,7 +244,7 @@ class DriverPlugin:
         return ()
 
     def serve_plant(self, plant: Any, port: int) -> ServedPlant | None:  # noqa: ARG002 - 0: any port
-        """Return a server for the `gateway.client.plant.Plant` of `gateway demo`.
+        """Return a server for the `gateway.kit.simulate.plant.Plant` of `gateway demo`.
 
         Only called for the default driver.
         """

@@ -12,8 +12,8 @@ from typing import Protocol, TypeVar, runtime_checkable
 import msgspec
 
 from gateway.core.bounded import Level
-from gateway.core.components import Component
-from gateway.core.metrics import Family
+from gateway.core.health.components import Component
+from gateway.core.health.metrics import Family
 
 Section_contra = TypeVar("Section_contra", contravariant=True)
 

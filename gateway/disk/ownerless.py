@@ -10,11 +10,11 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.core.changes.removal import name_list
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import StorageError
 from gateway.core.formatting import format_count
 from gateway.core.probation import Probation
-from gateway.core.removal import name_list
 from gateway.core.service import Part, ServiceHealth
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile

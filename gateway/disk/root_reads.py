@@ -15,8 +15,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from gateway.config.bounded_read import use_opener
 from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.config.parsing.bounded_read import use_opener
 from gateway.disk.gateway_user import GatewayUser
 
 DENIED: Final = (
@@ -46,7 +46,7 @@ class RootReads:
 
     @contextmanager
     def activate(self, *, with_credentials: bool = False) -> Iterator[None]:
-        """Make the functions of `gateway.config.bounded_read` use `open`."""
+        """Make the functions of `gateway.config.parsing.bounded_read` use `open`."""
         with use_opener(lambda path, flags: self.open(Path(path), flags, with_credentials=with_credentials)):
             yield
 

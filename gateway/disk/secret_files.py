@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.features import features
+from gateway.config.plugins.features import features
 from gateway.disk.state_directory import (
     CONFIGURATION,
     CONSOLE_FILES,

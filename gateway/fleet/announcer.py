@@ -6,7 +6,7 @@ import asyncio
 import secrets
 from typing import Final
 
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.fleet.local_socket import LocalRequest
 
 ACTION: Final = "await-news"

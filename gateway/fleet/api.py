@@ -11,7 +11,7 @@ from typing import Annotated, Final, TypeAlias
 
 import msgspec
 
-from gateway.api.management.access_log import AccessLog
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.management.parts import management
 from gateway.api.ports import Ports
 from gateway.api.request import ApiError, Request, Response

@@ -14,16 +14,16 @@ from pydantic import Field
 
 from gateway.cluster.config import ClusterSection
 from gateway.config.faults import locate
-from gateway.config.links import resolve_file_paths
+from gateway.config.keys.proxy import HttpProxy, proxy_problems
+from gateway.config.keys.slow_lines import DayHours
 from gateway.config.model import Model, Name
 from gateway.config.models import GatewaySection
-from gateway.config.proxy import HttpProxy, proxy_problems
-from gateway.config.reading import Reading
-from gateway.config.scalars import choice, clip
+from gateway.config.parsing.scalars import choice, clip
+from gateway.config.parsing.tree import Mapping, Node, Sequence, is_null
+from gateway.config.resolve.links import resolve_file_paths
+from gateway.config.resolve.reading import Reading
+from gateway.config.resolve.topics import Topics
 from gateway.config.secret_marks import Secret
-from gateway.config.slow_lines import DayHours
-from gateway.config.topics import Topics
-from gateway.config.tree import Mapping, Node, Sequence, is_null
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text
 from gateway.core.errors import Problem
 from gateway.features.alarms.notifications.config import MessageTopic

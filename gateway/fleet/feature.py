@@ -23,7 +23,7 @@ FEATURE: Final = Feature(
     routes={
         "/api/v1/fleet": "api:routes",
         "/api/v1/updates": "api:routes",
-        "/v1/updates": "installer_requests:routes",
+        "/v1/updates": "updates.installer_requests:routes",
     },
     revoke="server.token_revocation:revoke",
     access_settings=("fleet.remote_support", "fleet.server.readers", "fleet.server.repository"),

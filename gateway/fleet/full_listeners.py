@@ -6,8 +6,8 @@ import logging
 from collections import defaultdict
 from typing import Final
 
-from gateway.core.components import ListenerLoad
-from gateway.core.fullness import Fullness
+from gateway.core.health.components import ListenerLoad
+from gateway.core.health.fullness import Fullness
 
 _log = logging.getLogger("gateway.fleet")
 

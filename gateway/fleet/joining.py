@@ -17,13 +17,13 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import FleetError
+from gateway.fleet.host.record import RecordFile
 from gateway.fleet.identity import Identity, Member
-from gateway.fleet.installer.record import RecordFile
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import NAME_PATTERN
 from gateway.fleet.trust.verify import require_tuf, reset_trust

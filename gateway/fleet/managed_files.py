@@ -54,7 +54,7 @@ def _configuration_in_progress(locations: Locations) -> str:
     if not locations.installer_status.exists():
         return ""
     from gateway.fleet.agent.memory import read_memory, read_record  # imported lazily: only needed in a fleet
-    from gateway.fleet.install_request import InstallerStatus
+    from gateway.fleet.updates.install_request import InstallerStatus
 
     status = read_record(locations.installer_status, InstallerStatus) or InstallerStatus()
     numbers = {update.rollout for update in status.updates if update.phase == "watching"}

@@ -11,17 +11,17 @@ from typing import Final, get_args
 
 import msgspec
 
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.api.ports import Ports, UplinkMessages
 from gateway.api.topics import UplinkTopics, to_service
 from gateway.cluster.store_member import StoreMember
-from gateway.config.proxy import HttpProxy
+from gateway.config.keys.proxy import HttpProxy
 from gateway.config.site import Site
 from gateway.config.values import HostPort
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import LinkError
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.components import Component, ComponentKind
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import replace_file

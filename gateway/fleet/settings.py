@@ -12,7 +12,7 @@ from typing import TypeVar
 
 import msgspec
 
-from gateway.config.bounded_read import read_regular
+from gateway.config.parsing.bounded_read import read_regular
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import StickRule
 

@@ -11,15 +11,15 @@ import msgspec
 from gateway.fleet.locations import Locations
 
 if TYPE_CHECKING:
-    from gateway.fleet.install_request import InstallerStatus
+    from gateway.fleet.updates.install_request import InstallerStatus
 
 
 def rollouts(state: Path) -> Iterator[tuple[str, bool]]:
     """Yield each attempt, and whether it was rolled back."""
     if (status := _read_status(state)) is None:
         return
-    from gateway.fleet.install_request import is_rolling_back
     from gateway.fleet.report import IN_PROGRESS
+    from gateway.fleet.updates.install_request import is_rolling_back
 
     installed_rollouts = {installed.rollout for installed in status.installed} - {status.repairing}
     for update in status.updates:
@@ -37,8 +37,8 @@ def is_rolling_back(state: Path) -> bool:
     """Return whether the installer is undoing an update, either on probation or after it was kept."""
     if (status := _read_status(state)) is None:
         return False
-    from gateway.fleet.install_request import is_rolling_back
     from gateway.fleet.report import IN_PROGRESS
+    from gateway.fleet.updates.install_request import is_rolling_back
 
     kept = {installed.rollout for installed in status.installed} - {status.repairing}
     return any(
@@ -51,6 +51,8 @@ def _read_status(state: Path) -> InstallerStatus | None:
     path = Locations.from_state_dir(state).installer_status
     if not path.exists():
         return None
-    from gateway.fleet.install_request import InstallerStatus  # imported lazily: only needed in a fleet
+    from gateway.fleet.updates.install_request import (
+        InstallerStatus,  # imported lazily: only needed in a fleet
+    )
 
     return msgspec.json.decode(path.read_bytes(), type=InstallerStatus)

@@ -13,16 +13,16 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from gateway.aio.cancellation import closed_at, stray_cancellation_as_error
+from gateway.aio.tasks.cancellation import closed_at, stray_cancellation_as_error
 from gateway.api.ports import Ports
 from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.command import Command, CommandResult
-from gateway.core.components import Component, ComponentKind, ComponentState
 from gateway.core.errors import GatewayError, InvariantError
 from gateway.core.formats import STATE_FORMATS
 from gateway.core.frames import FrameLog, FrameSource
-from gateway.core.metrics import Family, check_family
+from gateway.core.health.components import Component, ComponentKind, ComponentState
+from gateway.core.health.metrics import Family, check_family
 from gateway.core.ports import CommandListener
 from gateway.core.service import HEALTHY, HoldsDeviceConnections, Part, Service, ServiceHealth
 from gateway.disk.format_marks import check_part

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.core.clock import Clock
 from gateway.pipeline.delivery.counters import CounterStore
-from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.kept_counts import KeptCounts
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.kept_counts import KeptCounts
 from gateway.pipeline.flow.overrides import OverrideValue
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.subscriptions import LANES

@@ -7,18 +7,18 @@ from functools import partial
 from typing import TypeAlias
 
 from gateway.api.ports import Ports
-from gateway.core.change_plan import Change, Consequence
+from gateway.core.changes.change_plan import Change, Consequence
 from gateway.pipeline.commands.override_changes import override_consequences
 from gateway.pipeline.delivery.change_review import backlog_consequences
 from gateway.pipeline.delivery.served.changed_values import served_value_consequences
 from gateway.pipeline.delivery.served.consequences import served_consequences
 from gateway.pipeline.journal.journal import Journal
-from gateway.pipeline.plan.bridge_changes import bridge_consequences
-from gateway.pipeline.plan.calculation_changes import calculation_consequences
-from gateway.pipeline.plan.device_changes import device_consequences
-from gateway.pipeline.plan.holds import Holds
-from gateway.pipeline.plan.limit_changes import limit_consequences, stored_value_consequences
-from gateway.pipeline.plan.retained_changes import retained_consequences
+from gateway.pipeline.plan.changes.bridge_changes import bridge_consequences
+from gateway.pipeline.plan.changes.calculation_changes import calculation_consequences
+from gateway.pipeline.plan.changes.device_changes import device_consequences
+from gateway.pipeline.plan.changes.holds import Holds
+from gateway.pipeline.plan.changes.limit_changes import limit_consequences, stored_value_consequences
+from gateway.pipeline.plan.changes.retained_changes import retained_consequences
 from gateway.pipeline.status.history_changes import history_consequences
 from gateway.runtime.core import Core
 

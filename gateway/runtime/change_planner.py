@@ -12,22 +12,22 @@ from typing import Final
 import msgspec
 
 from gateway.aio.environment import current_environment
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.ports import Ports
 from gateway.change.packed import appended_to, unpack
 from gateway.change.plan_text import log_plan, one_line
-from gateway.config.features import InstalledFeature, features
-from gateway.core.change_plan import Change, Consequence, Impact, Plan, unchecked
+from gateway.config.plugins.features import InstalledFeature, features
+from gateway.core.changes.change_plan import Change, Consequence, Impact, Plan, unchecked
 from gateway.core.errors import StorageError
 from gateway.core.probation import Probation
 from gateway.core.service import Part, ServiceHealth
 from gateway.disk.atomic_file import AtomicFile
 from gateway.pipeline.commands.interventions import Intervention, InterventionFile
-from gateway.pipeline.plan.bridge_changes import stopped_consequences
-from gateway.pipeline.plan.change_facts import describe
-from gateway.pipeline.plan.changed_names import name_consequences, removal_of
+from gateway.pipeline.plan.changes.bridge_changes import stopped_consequences
+from gateway.pipeline.plan.changes.change_facts import describe
+from gateway.pipeline.plan.changes.changed_names import name_consequences, removal_of
+from gateway.pipeline.plan.changes.holds import Holds
 from gateway.pipeline.plan.compiled import Compiled
-from gateway.pipeline.plan.holds import Holds
 from gateway.runtime.core import Core
 
 _log = logging.getLogger("gateway.config")

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.ports import Configuration, Ports
 from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.disk.state_directory import journal_parent_dir
@@ -48,7 +48,7 @@ class Changes:
     @cached_property
     def transaction(self) -> Transaction:
         """The only transaction of this gateway."""
-        from gateway.api.management.configuration_confirmed import record_confirmed
+        from gateway.api.management.editor.configuration_confirmed import record_confirmed
         from gateway.change.transaction import Transaction, TransactionPorts
         from gateway.change.transaction_record import TransactionRecord
 

@@ -9,17 +9,17 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.config.files import main_file
 from gateway.config.load import load
-from gateway.config.provisional_uids import with_provisional_uids
+from gateway.config.resolve.provisional_uids import with_provisional_uids
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.plan.compiled import Compiled, compile_site
-from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult, RunningSite, dry_run_config
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.trial_apart import TAGS_MIN, dry_run_in_subprocess
+from gateway.pipeline.plan.trial.config_dry_run import ConfigDryRunResult, RunningSite, dry_run_config
+from gateway.pipeline.plan.trial.trial_apart import TAGS_MIN, dry_run_in_subprocess
 from gateway.runtime.change_planner import ChangePlanner
-from gateway.runtime.links import Links
+from gateway.runtime.connections.links import Links
 
 TAG_BYTES: Final = 100  # approximate size of a tag in a file
 

@@ -9,15 +9,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.environment import current_environment
-from gateway.aio.supervisor import Supervisor
-from gateway.aio.threads import Worker
-from gateway.client.served_columns import stale_after
-from gateway.config.field_points import FieldPoints
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.tasks.threads import Worker
+from gateway.config.resolve.field_points import FieldPoints
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
-from gateway.core.duty import Duty, OutputGate
+from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.service import Part
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
@@ -30,6 +29,7 @@ from gateway.disk.state_directory import (
     SERVED_ADDRESSES,
     SERVED_EVENTS,
 )
+from gateway.kit.served_columns import stale_after
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
@@ -46,7 +46,7 @@ from gateway.pipeline.delivery.served.earlier_events import EarlierEvents
 from gateway.pipeline.delivery.server_event_log import ServerEventLog
 from gateway.pipeline.delivery.stored_consumers import StoredConsumers
 from gateway.pipeline.delivery.stored_rules import StoredRules
-from gateway.pipeline.flow.counters import SPANS, CounterFile
+from gateway.pipeline.flow.calculated.counters import SPANS, CounterFile
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.service import Subscription
@@ -54,9 +54,9 @@ from gateway.pipeline.flow.staleness import Staleness
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.partial_layouts import message_layouts
 from gateway.runtime.calculated_state import CalculatedState
+from gateway.runtime.connections.links import Links
 from gateway.runtime.disabled_values import DisabledValues
 from gateway.runtime.discarded_values import DiscardedValues
-from gateway.runtime.links import Links
 from gateway.runtime.pulse_store import StoredPulses
 from gateway.runtime.store import Store
 from gateway.shipped_features import PAIR_SECTION

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.core.clock import NS_PER_S
-from gateway.core.duty import Duty, OutputGate
+from gateway.core.pair.duty import Duty, OutputGate
 
 DISPLACED_WITHIN_NS: Final = 120 * NS_PER_S  # two reconnects in this time suggest a competing client
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from gateway.api.ports import Ports
 from gateway.change import restart_state
-from gateway.config.features import InstalledFeature, features
+from gateway.config.plugins.features import InstalledFeature, features
 from gateway.core.errors import GatewayError
 from gateway.core.feature import ServiceEntry, Stage
 from gateway.core.service import Service

@@ -16,7 +16,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.written_formats import is_on_probation
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.journal import Journal
-from gateway.pipeline.plan.history_facts import history_limits
+from gateway.pipeline.plan.changes.history_facts import history_limits
 
 _log = logging.getLogger("gateway.history")
 

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.aio.threads import Worker
-from gateway.config.features import features
+from gateway.aio.tasks.threads import Worker
+from gateway.config.plugins.features import features
 from gateway.core.probation import Probation
 from gateway.disk.written_formats import is_on_probation
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
-from gateway.aio.logs import log_levels
+from gateway.aio.host.logs import log_levels
 from gateway.core.bounded import Level
-from gateway.core.components import PROCESS_NAME, Component, ComponentKind
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.components import PROCESS_NAME, Component, ComponentKind
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.service import Part
-from gateway.runtime.links import Links
+from gateway.runtime.connections.links import Links
 
 MAINTENANCE_TASK: Final = "maintenance"
 WATCHDOG_TASK: Final = "heart"

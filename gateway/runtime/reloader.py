@@ -9,19 +9,19 @@ from functools import partial
 from typing import Final
 
 from gateway.aio.environment import current_environment
-from gateway.aio.heap import full_collections_disabled
-from gateway.aio.supervisor import Supervisor
-from gateway.aio.threads import Worker
+from gateway.aio.host.heap import full_collections_disabled
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.tasks.threads import Worker
 from gateway.change.plan_text import log_plan, rejection_reasons
 from gateway.change.restart_state import RestartState
 from gateway.config.load import ConfigErrors
-from gateway.config.served_tables import served_version
-from gateway.config.sources import Sources
+from gateway.config.parsing.sources import Sources
+from gateway.config.resolve.served_tables import served_version
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.errors import ConfigError
-from gateway.pipeline.plan.bridge_changes import with_stopped_routes
+from gateway.pipeline.plan.changes.bridge_changes import with_stopped_routes
 from gateway.pipeline.plan.compiled import Compiled, have_same_uplinks, is_unchanged_on_disk
-from gateway.pipeline.plan.config_dry_run import sections_needing_restart, start_settings
+from gateway.pipeline.plan.trial.config_dry_run import sections_needing_restart, start_settings
 from gateway.pipeline.status.status import Status
 from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader

@@ -10,25 +10,25 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from gateway.aio.crashes import CrashLog
 from gateway.aio.environment import Environment, current_environment
-from gateway.aio.process import on_stop_signal
-from gateway.aio.supervisor import Supervisor
-from gateway.aio.threads import Worker
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.tasks.crashes import CrashLog
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.tasks.threads import Worker
 from gateway.api.ports import Configuration, Devices, Ports, UplinkMessages
 from gateway.change import restart_state
 from gateway.config.files import main_file
-from gateway.config.provisional_uids import with_provisional_uids
+from gateway.config.resolve.provisional_uids import with_provisional_uids
 from gateway.config.site import Site
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
-from gateway.core.duty import Duty, OutputGate
 from gateway.core.errors import GatewayError, InvariantError, StorageError
+from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.probation import Probation
 from gateway.core.pulses import SharedPulseStore
 from gateway.core.service import KeepsBacklog, Part
-from gateway.core.written_values import WrittenValues
+from gateway.core.values.written_values import WrittenValues
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.ownerless import Ownerless
 from gateway.disk.state_directory import BACKLOG_AT_STOP, OUTLINE
@@ -41,7 +41,7 @@ from gateway.pipeline.delivery import losses
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
-from gateway.pipeline.plan.bridge_changes import with_stopped_routes
+from gateway.pipeline.plan.changes.bridge_changes import with_stopped_routes
 from gateway.pipeline.plan.compiled import Compiled, compile_site, is_unchanged_on_disk
 from gateway.pipeline.status.health import ClockAndCertificates
 from gateway.pipeline.status.history import HistoryService
@@ -52,9 +52,10 @@ from gateway.runtime import orphaned_backlog
 from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.changes import Changes
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
+from gateway.runtime.connections.uplinks import Uplinks
 from gateway.runtime.core import Core
-from gateway.runtime.discovered_devices import DiscoveredDevicesWriter
-from gateway.runtime.discovered_tags import DiscoveredTagsWriter
+from gateway.runtime.discovery.discovered_devices import DiscoveredDevicesWriter
+from gateway.runtime.discovery.discovered_tags import DiscoveredTagsWriter
 from gateway.runtime.probation_monitor import ProbationMonitor
 from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
 from gateway.runtime.reloader import Reloader
@@ -63,7 +64,6 @@ from gateway.runtime.services import Services
 from gateway.runtime.store import Store
 from gateway.runtime.systemd import Watchdog, notify_systemd, set_watchdog, watchdog_s
 from gateway.runtime.ticker import Ticker
-from gateway.runtime.uplinks import Uplinks
 
 if TYPE_CHECKING:
     from gateway.change.startup import Startup

@@ -9,10 +9,10 @@ from gateway.api.http_service import HttpService
 from gateway.api.management.service import ManagementService
 from gateway.api.ports import Devices, Ports
 from gateway.core.alarms import Alarms
-from gateway.core.duty import OutputGate
 from gateway.core.feature import Stage
+from gateway.core.pair.duty import OutputGate
 from gateway.core.service import Service
-from gateway.core.written_values import WrittenValues
+from gateway.core.values.written_values import WrittenValues
 from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.deliveries import Deliveries
@@ -20,10 +20,10 @@ from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.status.stopped_mappings import StoppedMappings
 from gateway.runtime.attached_service import ServiceKind
+from gateway.runtime.connections.servers import Servers
+from gateway.runtime.connections.uplinks import Uplinks
 from gateway.runtime.core import Core
 from gateway.runtime.feature_services import feature_services
-from gateway.runtime.servers import Servers
-from gateway.runtime.uplinks import Uplinks
 
 
 def _bridges(ports: Ports) -> Service[Any]:

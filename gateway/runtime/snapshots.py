@@ -15,12 +15,12 @@ from gateway.change.from_status import StatusExcerpt, snapshot_of
 from gateway.change.packed import pack
 from gateway.change.probes import Probes
 from gateway.change.snapshot import PATH, ComponentSnapshot, GatewaySnapshot, GroupMember, Probing, Reach
-from gateway.config.outlines import encoded_tags, outline_without_tags
+from gateway.config.resolve.outlines import encoded_tags, outline_without_tags
 from gateway.config.site import Site
-from gateway.core.change_plan import Description
+from gateway.core.changes.change_plan import Description
 from gateway.core.clock import NS_PER_S
-from gateway.core.duty import Duty, OutputGate
-from gateway.pipeline.plan.changed_names import uplink_entries
+from gateway.core.pair.duty import Duty, OutputGate
+from gateway.pipeline.plan.changes.changed_names import uplink_entries
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.status.verdicts import Verdict
 

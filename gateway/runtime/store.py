@@ -13,9 +13,9 @@ from gateway.config.site import Site
 from gateway.core.batch import Batch
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.components import JOURNAL_NAME, STALL_NS, Component, ComponentKind, ComponentState
 from gateway.core.errors import StorageError
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.components import JOURNAL_NAME, STALL_NS, Component, ComponentKind, ComponentState
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
 from gateway.core.probation import Probation
@@ -31,7 +31,7 @@ from gateway.disk.writer import State
 from gateway.pipeline.flow.receipts import joint_receipt
 from gateway.pipeline.flow.spool import Spool
 from gateway.pipeline.journal.journal import Journal, Recovery
-from gateway.pipeline.journal.lane import StreamBatch
+from gateway.pipeline.journal.lanes.lane import StreamBatch
 from gateway.pipeline.journal.levels import levels as journal_levels
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.plan.subscriptions import LANES, buffers_of, is_spilling, lane_bytes, segment_bytes

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.core.clock import Clock
-from gateway.pipeline.flow.schedule import on_grid
+from gateway.pipeline.flow.scans.schedule import on_grid
 
 EARLY_S: Final = 0.01  # timers are rounded to milliseconds, so a tick this close counts as reached
 TICKS_MIN: Final = 4  # a shorter delay is not rounded, because it would lose too much of its length

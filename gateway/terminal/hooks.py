@@ -142,7 +142,7 @@ def collect(hook: Callable[[CommandHooks], Iterable[T]], on_error: Callable[[str
 
     A feature that fails adds nothing. `on_error` gets a message with its name.
     """
-    from gateway.config.features import features
+    from gateway.config.plugins.features import features
 
     results: list[T] = []
     for feature in features().usable:

@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from gateway.api.change_plan import PLAN_PATH, PlanResult
-from gateway.core.change_plan import Plan
-from gateway.pipeline.plan.change_facts import describe
+from gateway.core.changes.change_plan import Plan
+from gateway.pipeline.plan.changes.change_facts import describe
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.terminal.control_client import call
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.core.clock import NS_PER_S
-from gateway.core.token_bucket import TokenBucket
+from gateway.core.timing.token_bucket import TokenBucket
 
 UNLIMITED: Final = 1 << 40  # an allowance that stands for no limit
 # burst size as a fraction of the rate; the rest is spread so that no second exceeds the rate

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.core.clock import Clock
 
 

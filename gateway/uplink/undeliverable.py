@@ -6,7 +6,7 @@ import logging
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.core.accounting import DropReason
+from gateway.core.health.accounting import DropReason
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import Counters, Route
 

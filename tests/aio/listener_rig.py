@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Connection, Limits, Listener, Medium
-from gateway.aio.loop import loop_factory
-from gateway.aio.pump import Owner
+from gateway.aio.host.loop import loop_factory
+from gateway.aio.server.listener import Connection, Limits, Listener, Medium
 from gateway.aio.tls import TlsFiles
+from gateway.aio.transport.pump import Owner
 from gateway.core.clock import Clock
 from tests.aio.memory import until
 from tests.aio.scripted_session import RecordingOwner, ScriptedSession
-from tests.certificates import Authority
-from tests.timeouts import scaled_timeout
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 
 LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
 Factory = Callable[[], asyncio.AbstractEventLoop]

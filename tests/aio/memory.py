@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 
 async def until(condition: Callable[[], bool]) -> None:

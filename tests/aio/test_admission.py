@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.core import admission, peer_log
-from gateway.core.admission import RESERVE_MAX, ConnectionTable, Decision, EvictionPolicy, Phase
-from tests.declared_limits import reaches
+from gateway.core.health import admission, peer_log
+from gateway.core.health.admission import RESERVE_MAX, ConnectionTable, Decision, EvictionPolicy, Phase
+from tests.support.declared_limits import reaches
 
 S = 1_000_000_000
 
@@ -60,7 +60,7 @@ def test_clients_that_connect_together_replace_idle_connections(
     assert list(table) == new
 
 
-@reaches("gateway.core.admission.RESERVE_MAX")
+@reaches("gateway.core.health.admission.RESERVE_MAX")
 def test_the_reserve_of_a_large_server_is_capped() -> None:
     table = full_table(*(f"a{number}" for number in range(40)))
     assert table.admit("client", "c", S) == Decision()
@@ -70,7 +70,7 @@ def test_the_reserve_of_a_large_server_is_capped() -> None:
     assert table.validate("client", S) == "a0"
 
 
-@reaches("gateway.core.admission.FIRST_REQUEST_NS")
+@reaches("gateway.core.health.admission.FIRST_REQUEST_NS")
 def test_scanner_stays_in_the_reserve_until_it_times_out() -> None:
     table = full_table("a1", "a2")
     for number in range(100):
@@ -90,7 +90,7 @@ def test_refuse_policy_keeps_valid_connections_and_gives_new_ones_time() -> None
     assert table.admit("d1", "d", 1000 * S).refusal
 
 
-@reaches("gateway.core.admission.RECEIVE_NS", "gateway.core.admission.FIRST_RECEIVE_NS")
+@reaches("gateway.core.health.admission.RECEIVE_NS", "gateway.core.health.admission.FIRST_RECEIVE_NS")
 @pytest.mark.parametrize(("is_valid", "allowed_s"), [(True, 30), (False, 5)])
 @pytest.mark.parametrize("bytes_per_s", [1, 2000])
 def test_a_slow_request_is_protected_and_a_trickle_is_not(
@@ -136,7 +136,7 @@ def test_table_is_bounded_and_never_evicts_a_responding_connection(steps) -> Non
         assert len(table) <= 3 + table.reserve_max
 
 
-@reaches("gateway.core.peer_log.PEERS_MAX")
+@reaches("gateway.core.health.peer_log.PEERS_MAX")
 def test_the_log_has_one_line_per_peer_and_recovers_from_a_flood() -> None:
     log = peer_log.PeerLog()
     assert [log.is_due("a", "tls", 0) for _ in range(2)] == [True, False]

@@ -13,15 +13,15 @@ from typing import TypeAlias
 
 import pytest
 
-from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Endpoint, LinkState, Reopen
-from gateway.aio.loop import loop_factory
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.host.loop import loop_factory
+from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.transport.tcp import TcpOpener
 from tests.aio.memory import LoopClock, Network, until
 from tests.aio.scripted_session import RecordingOwner
-from tests.timeouts import scaled_timeout, within
-from tests.virtual_time import now_ns, run
+from tests.support.timeouts import scaled_timeout, within
+from tests.support.virtual_time import now_ns, run
 
 S = 1_000_000_000
 Task: TypeAlias = asyncio.Task[None]

@@ -10,14 +10,14 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.dns_lookup import Lookup
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.environment import Environment
-from gateway.aio.loop import loop_factory
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.host.loop import loop_factory
+from gateway.aio.transport.dns_lookup import Lookup
+from gateway.aio.transport.tcp import TcpOpener
 from tests.aio.memory import until
 from tests.aio.scripted_session import RecordingOwner
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
 

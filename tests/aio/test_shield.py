@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from gateway.aio import backports
-from tests.virtual_time import run
+from gateway.aio.host import backports
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.parametrize("module", [asyncio, backports])
 

@@ -12,7 +12,7 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Endpoint
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.transport.tcp import TcpOpener
 
 RESPONSES = {"another service": b"HTTP/1.1 400 Bad Request\r\n\r\n", "nothing": b"", "a reset": None}
 

@@ -18,13 +18,13 @@ from websockets.asyncio.server import serve
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.connection_steps import raw_connection
-from gateway.aio.loop import loop_factory
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.host.loop import loop_factory
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.aio.websocket.frames import FRAME_BYTES, Decoder, Opcode, Received, encode_frame
 from gateway.aio.websocket.opener import WebSocketOpener
 from gateway.config.values import HostPort
 from gateway.core.errors import LinkError, RemoteProtocolError
-from tests.timeouts import within
+from tests.support.timeouts import within
 
 TEST = SimpleNamespace(clock=SystemClock())
 SWITCHING = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
 from gateway.pipeline.views.source import (
     CommandCounts,
     ComponentStatus,
@@ -23,7 +23,7 @@ from gateway.pipeline.views.source import (
     Status,
     UplinkStatus,
 )
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 TIME = "2026-05-01T12:00:00.123Z"
 

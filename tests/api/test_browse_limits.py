@@ -7,15 +7,15 @@ import asyncio
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.api.browse.files import IMPORTED_MAX, imported_tags
-from gateway.api.browse.session import IDLE_S, PAGE_S, BrowseSession
+from gateway.api.management.browse.files import IMPORTED_MAX, imported_tags
+from gateway.api.management.browse.session import IDLE_S, PAGE_S, BrowseSession
 from gateway.api.request import ApiError
-from gateway.client.browsing import POINTS_MAX, PointDescription, ReportedPoints
 from gateway.core.browse import BrowsePage, BrowseQuery
 from gateway.core.errors import LinkError
 from gateway.core.quality import GOOD
-from tests.declared_limits import reaches
-from tests.virtual_time import run
+from gateway.kit.browsing import POINTS_MAX, PointDescription, ReportedPoints
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 
 class ScriptedBrowser:
@@ -53,7 +53,7 @@ async def error_of(session, seconds=0):
     return caught.value
 
 
-@reaches("gateway.api.browse.session.IDLE_S")
+@reaches("gateway.api.management.browse.session.IDLE_S")
 def test_idle_session_closes_its_connection():
     async def check(session):
         for _ in range(2):
@@ -64,7 +64,7 @@ def test_idle_session_closes_its_connection():
     with_session(check)
 
 
-@reaches("gateway.api.browse.session.PAGE_S")
+@reaches("gateway.api.management.browse.session.PAGE_S")
 def test_slow_page_ends_the_session():
     async def check(session):
         assert (await session.page(BrowseQuery(offset=int(PAGE_S) - 1))).total == 7
@@ -95,7 +95,7 @@ def test_closing_does_not_wait_for_the_device():
     with_session(check)
 
 
-@reaches("gateway.client.browsing.POINTS_MAX")
+@reaches("gateway.kit.browsing.POINTS_MAX")
 def test_station_with_too_many_points():
     points = ReportedPoints(lambda key: PointDescription(str(key[0]), "", "", {}, ""), SystemClock())
     points.record("float", range(POINTS_MAX + 1), [1] * (POINTS_MAX + 1), GOOD)
@@ -105,7 +105,7 @@ def test_station_with_too_many_points():
     assert page.nodes[0].candidates[0].value == 2
 
 
-@reaches("gateway.api.browse.files.IMPORTED_MAX")
+@reaches("gateway.api.management.browse.files.IMPORTED_MAX")
 def test_file_with_too_many_tags(tmp_path):
     lines = "".join(f"    t{number}: {{}}\n" for number in range(IMPORTED_MAX))
     (tmp_path / "a.yaml").write_text(f"template:\n  tags:\n{lines}")

@@ -8,17 +8,17 @@ from typing import Any
 
 import pytest
 
-from gateway.aio.threads import Worker
-from gateway.api import http_connection
-from gateway.api.http_connection import CONNECTIONS_MAX
+from gateway.aio.tasks.threads import Worker
 from gateway.api.management.router import Router
 from gateway.api.request import Caller, Listener, Request, Response
 from gateway.api.route_table import FeatureRoutes
+from gateway.api.web import http_connection
+from gateway.api.web.http_connection import CONNECTIONS_MAX
 from gateway.core.role import Role
 from tests.api.fake_source import FakeSource
 from tests.api.request_rig import get, route, send_raw
 from tests.api.v1_rig import http_server, make_router, send, send_sync
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 def exits(_request: Request) -> None:

@@ -18,21 +18,22 @@ from hypothesis import strategies as st
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.environment import Environment
-from gateway.aio.threads import Worker
-from gateway.api import http, http_connection
+from gateway.aio.tasks.threads import Worker
+from gateway.api import http
 from gateway.api.http import HttpServer
-from gateway.api.http_connection import HttpConnection
 from gateway.api.request import Listener, Response
 from gateway.api.v1_router import Pending, V1Router
-from gateway.core.admission import ConnectionTable
+from gateway.api.web import http_connection
+from gateway.api.web.http_connection import HttpConnection
+from gateway.core.health.admission import ConnectionTable
 from gateway.pipeline.views.source import Points, Status
 from tests.api.fake_source import FakeSource, plant_status, point
 from tests.api.request_rig import get, send_raw
 from tests.api.v1_rig import http_server, send_sync, status_router
 from tests.api.web_rig import _Wire
-from tests.declared_limits import reaches
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import Outside, VirtualLoop
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import Outside, VirtualLoop
 
 Scenario = Callable[[HttpServer, FakeSource], Awaitable[None]]
 REAL_WAITS = partial(VirtualLoop, outside=Outside.REAL_WAITS)  # the loop for tests with short timeouts
@@ -165,7 +166,7 @@ def test_points_since_returns_only_changed_points() -> None:
         (b"GET / HTTP/1.1\r\nHost: localhost\r\n" + b"A: " + b"x" * 9000, 431, ""),
     ],
 )
-@reaches("gateway.api.http_connection.HEADER_BYTES_MAX")
+@reaches("gateway.api.web.http_connection.HEADER_BYTES_MAX")
 def test_bad_requests_get_a_reason(request_bytes: bytes, code: int, words: str) -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         method = request_bytes.split(b" ")[0] if request_bytes[:1] == b"D" else b"GET"
@@ -213,7 +214,7 @@ def test_local_host_names_are_accepted(host: str) -> None:
     serve(scenario)
 
 
-@reaches("gateway.api.http_connection.HEADER_TIMEOUT_S")
+@reaches("gateway.api.web.http_connection.HEADER_TIMEOUT_S")
 def test_trickling_header_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_connection, "HEADER_TIMEOUT_S", 0.2)
 
@@ -285,7 +286,7 @@ def test_a_scanner_does_not_displace_a_client_that_keeps_its_connection() -> Non
     serve(scenario)
 
 
-@reaches("gateway.api.http_connection.CONNECTIONS_MAX")
+@reaches("gateway.api.web.http_connection.CONNECTIONS_MAX")
 def test_excess_connection_gets_503_when_all_connections_are_busy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from gateway.api.http_commands import FORBIDDEN_AUDITED_MAX, RESULT_TIMEOUT_S, WAITING_MAX, HttpCommands
 from gateway.core.command import CommandResult, Outcome
 from gateway.pipeline.commands.callers import Callers, ParsedRequest
-from gateway.pipeline.translate.command import ParsedCommand
-from tests.declared_limits import reaches
-from tests.virtual_time import run
+from gateway.pipeline.translate.commands.command import ParsedCommand
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 COMMAND = ParsedCommand(device="d", tag="t", value=1, id="a", issued_ns=None, ttl_ns=None, reply_topic=None)
 ACCEPTED = CommandResult(id="a", outcome=Outcome.ACCEPTED)

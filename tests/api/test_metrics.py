@@ -11,7 +11,7 @@ from gateway.api.metrics import Exposition, metric_families
 from gateway.cluster.metrics import cluster_families
 from gateway.pipeline.views.source import BudgetStatus, ClusterView, JournalStatus, MemberView
 from tests.api.fake_source import FakeSource, plant_status
-from tests.loaded_modules import assert_not_loaded, modules_loaded_by
+from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
 
 
 def scrape(source: FakeSource) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:

@@ -31,7 +31,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from gateway.shipped_features import SHIPPED_FEATURES
 from tests.api.roles import RIGHTS, TABLE
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 SITE = """
 version: 1
@@ -201,4 +201,4 @@ def test_monitoring_imports_neither_features_nor_the_management_api(tmp_path: Pa
         name for name in by_monitoring if name.startswith(("gateway.api.management", *SHIPPED_FEATURES))
     ]
     assert "gateway.features.shadows.api" in by_shadow
-    assert not {"gateway.api.management.resources", "gateway.features.alarms.api"} & set(everything)
+    assert not {"gateway.api.management.resources", "gateway.features.alarms.routes.api"} & set(everything)

@@ -8,15 +8,15 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.http import HttpServer
-from gateway.api.http_frames import frame_routes
 from gateway.api.monitoring import StatusResource, history_routes
 from gateway.api.ports import Ports
 from gateway.api.request import Caller, Listener, Request, Response
 from gateway.api.route import Fallback, Route
 from gateway.api.route_table import V1, FeatureRoutes, RouteTable
 from gateway.api.v1_router import V1Router
+from gateway.api.web.http_frames import frame_routes
 from gateway.core.abilities import implements
 
 Routes = Iterable[Route | Fallback]

@@ -18,9 +18,9 @@ from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route, WebSocketRoute
 from starlette.websockets import WebSocket
 
-from gateway.api.web_connection import mark_authenticated
-from gateway.api.web_server import WebLimits, WebServer
-from tests.timeouts import scaled_timeout
+from gateway.api.web.web_connection import mark_authenticated
+from gateway.api.web.web_server import WebLimits, WebServer
+from tests.support.timeouts import scaled_timeout
 
 
 class _Wire:

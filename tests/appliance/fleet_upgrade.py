@@ -12,7 +12,7 @@ from tests.appliance.member import UNITS
 from tests.appliance.released import released_package
 from tests.appliance.site import Site, running_site
 from tests.appliance.updates import Updates
-from tests.release import RELEASE
+from tests.support.release import RELEASE
 
 
 def add_package(site: Site, package: Path) -> str:

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, TypeVar
 
-from tests.timeouts import Deadline
+from tests.support.timeouts import Deadline
 
 T = TypeVar("T")
 

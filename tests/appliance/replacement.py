@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.cli.service_install import RESET_UNIT
+from gateway.cli.services.service_install import RESET_UNIT
 from tests.appliance.appliance import PASSWORD, WAIT_S, CheckTable, verify_delivery
 from tests.appliance.full_site import MEMBER, FullSite
 from tests.appliance.machine import Machine, cached_root, until

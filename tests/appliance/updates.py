@@ -18,7 +18,7 @@ from tests.appliance.run import leftovers
 from tests.appliance.sealed import SealedImages
 from tests.appliance.site import Site, running_site
 from tests.fleet.releases.packages import write_wheel
-from tests.timeouts import Deadline
+from tests.support.timeouts import Deadline
 
 CRASHES: Final = "sys.exit('this release crashes')"  # this also crashes its installer and its agent
 HANGS: Final = "import time\nwhile 'run' in sys.argv: time.sleep(1)"

@@ -14,7 +14,7 @@ from bench.rows import Figures
 from bench.sites import SiteSpec, Topics, write_site
 from drivers.modbus.wire import rtu
 from gateway.config.load import load
-from gateway.core.scale import Scale
+from gateway.core.values.scale import Scale
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 

@@ -15,7 +15,7 @@ import pytest
 
 from bench.formula import WRITABLE_AT, Mode, compute_registers
 from bench.rig import Plant, Programs, compile_programs, plant
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 @pytest.fixture(scope="module", params=[pytest.param("c", marks=pytest.mark.integration), "python"])

@@ -8,7 +8,7 @@ import pytest
 
 from bench.rows import Plan
 from bench.serial_line import measure_serial_line
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 @pytest.mark.kills

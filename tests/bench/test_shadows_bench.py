@@ -6,7 +6,7 @@ import pytest
 
 from bench import shadows
 from bench.rows import Plan
-from tests.peers import require
+from tests.support.peers import require
 
 
 @pytest.mark.interop

@@ -9,8 +9,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from gateway.aio.threads import Worker
-from gateway.api.management.configuration_confirmed import record_confirmed
+from gateway.aio.tasks.threads import Worker
+from gateway.api.management.editor.configuration_confirmed import record_confirmed
 from gateway.api.ports import Configuration, Ports
 from gateway.change.snapshot import ComponentSnapshot, DeviceSnapshot, GatewaySnapshot, Probing
 from gateway.change.transaction import Transaction, TransactionPorts

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.feature_packages import write_package
+from tests.support.feature_packages import write_package
 
 FEATURE = """
 from gateway.core.feature import Feature, Section, ServiceEntry
@@ -18,7 +18,7 @@ FEATURE = Feature(
 SERVICE = """
 import asyncio, msgspec
 from gateway.config.model import Model
-from gateway.core.change_plan import Consequence, Impact
+from gateway.core.changes.change_plan import Consequence, Impact
 from gateway.core.service import Service
 
 class Ratchet(Model):

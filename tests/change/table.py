@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from gateway.features.demo.ports import free_port
-from tests.peers import mosquitto
+from tests.support.peers import mosquitto
+from tests.support.timeouts import scaled_timeout
 from tests.system.life_rig import site as plant_site
 from tests.system.plant import Plant
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 Config = dict[str, Any]
 

@@ -13,7 +13,7 @@ from gateway.change.backlog import JournalBacklog
 from gateway.change.snapshot import ComponentSnapshot, GatewaySnapshot, Probing, UplinkSnapshot
 from gateway.change.transaction import ReloadRejectedError, Transaction
 from tests.change.gateway_rig import Gateway
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 @pytest.mark.parametrize(

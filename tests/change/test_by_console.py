@@ -19,17 +19,17 @@ from gateway.change.transaction import CONFIRM_S_MAX
 from gateway.features.demo.ports import free_port
 from gateway.fleet.locations import Locations
 from tests.change.table import CHANGES, Change, Site
-from tests.client.simulate.simulator import gateway as command
 from tests.console.api_client import PASSWORD, ApiClient
 from tests.console.console_process import USERS, Console, config
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
-from tests.seeds import sample
+from tests.kit.simulate.simulator import gateway as command
+from tests.support.seeds import sample
+from tests.support.timeouts import scaled_timeout, slowness
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import Plant
 from tests.system.process import Gateway
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout, slowness
 
 pytestmark = pytest.mark.interop
 

@@ -17,7 +17,7 @@ from gateway.fleet.rollout import Policy
 from tests.change.table import CHANGES, Change, Site
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
-from tests.seeds import sample
+from tests.support.seeds import sample
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import Plant
 

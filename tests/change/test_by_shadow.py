@@ -12,14 +12,14 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from gateway.features.shadows.configuration import staged_files
-from tests.client.simulate.simulator import gateway as command
-from tests.peers import mosquitto, require
+from tests.kit.simulate.simulator import gateway as command
+from tests.support.peers import mosquitto, require
+from tests.support.timeouts import slowness
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.life_rig import site
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.waiting import until
-from tests.timeouts import slowness
 
 pytestmark = pytest.mark.interop
 

@@ -15,13 +15,13 @@ from gateway.change.snapshot import Probing
 from gateway.core.probation import Probation
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.ownerless import Ownerless
-from gateway.fleet.install_request import ROLLING_BACK, InstallerStatus
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Installed, Update
-from tests import virtual_time
+from gateway.fleet.updates.install_request import ROLLING_BACK, InstallerStatus
 from tests.change.ratchet import write_ratchet
-from tests.feature_packages import on_path, write_metadata
 from tests.simulation.gateway.machine import Machine
+from tests.support import virtual_time
+from tests.support.feature_packages import on_path, write_metadata
 
 BASE = """
 version: 1

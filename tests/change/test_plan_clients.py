@@ -14,7 +14,7 @@ from gateway.fleet.installer.configuration_update import _check_plan
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.change.ratchet import write_ratchet
-from tests.feature_packages import on_path
+from tests.support.feature_packages import on_path
 
 SITE = 'version: 1\ngateway: {name: gw}\nhttp: {listen: "127.0.0.1:0"}\nratchet: {level: %d}\n'
 BLOCKED = """

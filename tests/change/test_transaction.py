@@ -16,7 +16,7 @@ from gateway.change.transaction_record import TransactionRecord, TransactionStat
 from gateway.disk.filesystem import RealFileSystem
 from tests.change.gateway_rig import NEW, OLD, Gateway
 from tests.disk.power_cuts import DyingFileSystem, PowerCut
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def scenario(test: Callable[[Gateway], Coroutine[Any, Any, None]]) -> Callable[[Path], None]:

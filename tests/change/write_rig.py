@@ -13,7 +13,7 @@ import yaml
 from gateway.api.ports import Configuration
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.peers.broker import BrokerConnection
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 A, B = 501, 502
 KW = {"unit": "kW", "scale": 0.001}

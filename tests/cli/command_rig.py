@@ -3,7 +3,7 @@
 import json
 from typing import NamedTuple
 
-from tests.client.simulate.simulator import gateway as run_main
+from tests.kit.simulate.simulator import gateway as run_main
 from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
 

@@ -5,7 +5,7 @@ import yaml
 
 from gateway.terminal import locate, url_option
 from tests.cli.command_rig import Site, configuration
-from tests.dead_port import dead_port
+from tests.support.dead_port import dead_port
 from tests.system.plant import Plant
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import Background

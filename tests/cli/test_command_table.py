@@ -9,11 +9,11 @@ from click.testing import CliRunner
 
 from gateway.cli.command_table import BUILTIN_COMMANDS
 from gateway.cli.main import cli
-from gateway.config.features import features
-from gateway.config.packages import PluginError
+from gateway.config.plugins.features import features
+from gateway.config.plugins.packages import PluginError
 from gateway.disk.state_directory import RESTORE_INTENT, RESTORE_REQUEST
 from gateway.shipped_features import SHIPPED_COMMANDS
-from tests.feature_packages import ROOT, on_path, project_without, write_package
+from tests.support.feature_packages import ROOT, on_path, project_without, write_package
 
 SITE = ROOT / "configs" / "demo"
 HELLO = """

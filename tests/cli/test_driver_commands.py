@@ -12,7 +12,7 @@ from gateway.cli.main import cli
 from gateway.config.draft import Draft, DraftDevice, DraftTag
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.core.plugin import DriverPlugin, ImportFormat
-from tests.plugins import install_drivers
+from tests.support.plugins import install_drivers
 
 
 def command(text: str) -> click.Command:

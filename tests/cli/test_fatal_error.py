@@ -5,9 +5,9 @@ import logging
 import sys
 import threading
 
-from gateway.aio.log_writer import LineWriter
+from gateway.aio.host.log_writer import LineWriter
 from gateway.cli.main import _print_error
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 def test_queued_log_lines_precede_the_error(monkeypatch):
@@ -26,7 +26,7 @@ def test_queued_log_lines_precede_the_error(monkeypatch):
 
     writer = LateWriter(stream)
     with monkeypatch.context() as patch:
-        patch.setattr("gateway.aio.log_writer.DRAIN_S", scaled_timeout(10))
+        patch.setattr("gateway.aio.host.log_writer.DRAIN_S", scaled_timeout(10))
         patch.setattr(logging.getLogger(), "handlers", [writer])
         patch.setattr(sys, "stderr", stream)
         writer.emit(logging.makeLogRecord({"msg": "starting"}))

@@ -15,7 +15,7 @@ from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.state_directory import configuration_change
 from gateway.features.demo.ports import free_port
 from gateway.pipeline.plan.kinds import kinds
-from tests.dead_port import dead_port
+from tests.support.dead_port import dead_port
 
 BY_HAND = "# ours\nversion: 1\ngateway: {name: hall}   # do not rename\n"
 

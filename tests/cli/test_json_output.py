@@ -16,7 +16,7 @@ from gateway.features.demo.ports import free_port
 from gateway.terminal.json_output import emit, json_callback, json_option
 from gateway.terminal.watch import watch
 from tests.cli.command_rig import records, run
-from tests.client.simulate.simulator import COMMAND, simulator
+from tests.kit.simulate.simulator import COMMAND, simulator
 
 pytestmark = [pytest.mark.kills, pytest.mark.usefixtures("empty_machine")]
 DEMO = Path(__file__).parents[2] / "configs" / "demo"

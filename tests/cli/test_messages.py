@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.config.scalars import closest_match
+from gateway.config.parsing.scalars import closest_match
 
 
 def help_pages(command: click.Command, path: str) -> Iterator[tuple[str, str]]:

@@ -21,7 +21,7 @@ from gateway.disk.running_gateways import register, registered_states
 from gateway.pipeline.translate.command_value import InvalidPayloadError
 from gateway.terminal import locate, url_option
 from tests.cli.command_rig import run
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.kills, pytest.mark.usefixtures("empty_machine")]

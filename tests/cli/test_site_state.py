@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.aio.children import python_command
+from gateway.aio.host.children import python_command
 from gateway.cli.site_state import announce_state, record_state
 
 

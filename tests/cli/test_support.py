@@ -9,9 +9,9 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.config.secret_redaction import mask_known_secrets
-from tests.dead_port import dead_port
-from tests.timeouts import scaled_timeout
+from gateway.config.secrets.secret_redaction import mask_known_secrets
+from tests.support.dead_port import dead_port
+from tests.support.timeouts import scaled_timeout
 
 SITE = """
 version: 1

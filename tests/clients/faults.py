@@ -17,8 +17,8 @@ from tests.clients.sdk_rig import CONFORMANCE, credentials
 from tests.cluster.storage.storage_process import Storage
 from tests.matrix.fault_proxy import FaultProxy
 from tests.matrix.rows import Fault
+from tests.support.timeouts import scaled_timeout, slowness
 from tests.system.waiting import Background
-from tests.timeouts import scaled_timeout, slowness
 
 FAULTS: Final = CONFORMANCE / "faults.json"
 

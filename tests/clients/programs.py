@@ -13,9 +13,9 @@ from typing import Final
 import pytest
 
 from tests.cluster.storage.storage_process import Storage
-from tests.peers import in_ci
+from tests.support.peers import in_ci
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
-from tests.timeouts import scaled_timeout
 
 CLIENTS: Final = ROOT / "clients"
 

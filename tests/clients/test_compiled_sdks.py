@@ -15,8 +15,8 @@ from tests.clients.programs import go_program, run, rust_program
 from tests.clients.sdk_rig import ResponseDropper, make_client
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
-from tests.dead_port import dead_port
-from tests.timeouts import slowness, within
+from tests.support.dead_port import dead_port
+from tests.support.timeouts import slowness, within
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
@@ -223,7 +223,7 @@ async def test_a_watch_after_a_list_reports_what_changed_between_pages(
                 raise Failure(REASON_UNAVAILABLE, "not yet")
             return 0.0
 
-    monkeypatch.setattr("gateway.cluster.storage.storage_service.PAGE_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.rpc.storage_service.PAGE_BYTES", 0)
     stalled, stalling = asyncio.Event(), Stalling()
     async with members(tmp_path, judge=stalling) as (member,), make_client(member) as client:
         for key in ("a/1", "a/2"):

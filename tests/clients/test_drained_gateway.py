@@ -14,7 +14,7 @@ from tests.clients.programs import CLIENTS, node, run
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.serving import serving
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 @asynccontextmanager

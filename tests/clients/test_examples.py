@@ -18,8 +18,8 @@ import pytest
 
 from tests.clients.programs import environment
 from tests.cluster.storage.storage_process import Storage
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.kills
 

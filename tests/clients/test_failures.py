@@ -25,8 +25,8 @@ from tests.clients.programs import CLIENTS, node, run
 from tests.clients.sdk_rig import MIB, ResponseDropper, make_client
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
-from tests.dead_port import dead_port
-from tests.timeouts import scaled_timeout
+from tests.support.dead_port import dead_port
+from tests.support.timeouts import scaled_timeout
 
 
 @in_loop
@@ -252,7 +252,7 @@ async def test_watch_leaves_a_stalled_gateway(tmp_path: Path, monkeypatch: pytes
 async def test_revision_split_into_parts_is_delivered_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.rpc.storage_service.PART_BYTES", 0)
     dropper = ResponseDropper()
     async with members(tmp_path, judge=dropper) as (member,), make_client(member) as client:
         dropper.lose = {"Watch": {3}}  # the second part
@@ -316,7 +316,7 @@ console.log(JSON.stringify({ held, isSame, wasThere, heard }));
 async def test_javascript_sdk_recovers_from_lost_responses(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.rpc.storage_service.PART_BYTES", 0)
     dropper, source = ResponseDropper(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     async with members(tmp_path, 2, judge=dropper) as gateways:

@@ -80,7 +80,7 @@ def test_generated_messages_match_the_schema() -> None:
 async def test_each_write_is_applied_once_and_streams_resume(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.rpc.storage_service.PART_BYTES", 0)
     dropper, source = ResponseDropper(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     program = await asyncio.to_thread(go_program, PROGRAM, tmp_path)

@@ -19,8 +19,8 @@ from tests.clients.programs import CLIENTS, node, run
 from tests.clients.sdk_rig import ResponseDropper, make_client
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members, until
-from tests.dead_port import dead_port
-from tests.timeouts import within
+from tests.support.dead_port import dead_port
+from tests.support.timeouts import within
 
 
 class LeaseClock:
@@ -104,7 +104,7 @@ async def test_a_lease_is_lost_when_it_is_revoked_or_the_client_closes(
 async def test_a_watch_after_a_list_reports_what_changed_between_pages(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.cluster.storage.storage_service.PAGE_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.rpc.storage_service.PAGE_BYTES", 0)
     async with members(tmp_path) as (member,), make_client(member) as client:
         revision = await client.write_many([eg.Write("a/1", "old"), eg.Write("a/2", "old")])
         read = client.calls.read

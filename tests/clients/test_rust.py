@@ -52,7 +52,7 @@ def test_sdk_reads_and_writes_the_golden_bytes() -> None:
 async def test_each_write_is_applied_once_and_streams_resume(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.rpc.storage_service.PART_BYTES", 0)
     dropper, source = ResponseDropper(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     program = await asyncio.to_thread(rust_program, PROGRAM, tmp_path)

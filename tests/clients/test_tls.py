@@ -14,15 +14,15 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.rpc.storage_service import StorageService
 from gateway.cluster.storage.server import RpcServer
-from gateway.cluster.storage.storage_service import StorageService
-from tests.certificates import Authority
 from tests.clients.programs import CLIENTS, node
 from tests.clients.writers import Writer
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.timeouts import scaled_timeout
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 
 PROGRAM = """
 import { Client } from "SDK";

@@ -21,13 +21,13 @@ from gateway.cluster.storage.applications.feed import sync_directory
 from gateway.cluster.storage.applications.issuer import TokenIssuer
 from gateway.cluster.storage.applications.signing import SigningKeys
 from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.rpc.storage_service import StorageService
 from gateway.cluster.storage.server import RpcServer
-from gateway.cluster.storage.storage_service import StorageService
 from tests.clients.writers import Writer
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 class ShiftedClock(SystemClock):

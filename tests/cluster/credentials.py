@@ -18,14 +18,14 @@ from gateway.cluster.consensus.raft.settings import Settings
 from gateway.cluster.consensus.strategy import Members
 from gateway.cluster.incoming import Identity, client_name_of, contexts, member_dns_name
 from gateway.cluster.keyring import Keyring, Secret, read_public
-from gateway.cluster.node import GroupSpec
 from gateway.cluster.peers import MemberAddress
+from gateway.cluster.server.node import GroupSpec
 from gateway.cluster.service import ClusterMember
 from gateway.cluster.wire.frames import Frame, FrameReader, encode_frame
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
-from tests.certificates import Authority
-from tests.timeouts import scaled_timeout
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 
 HOST = "127.0.0.1"
 NAME = "plant"

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Self
 
 from gateway.aio.clock import SystemClock
-from gateway.cluster.admission import Advice
 from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.algorithms.paxos import PaxosAlgorithm
 from gateway.cluster.algorithms.pbft import PbftAlgorithm
@@ -24,15 +23,16 @@ from gateway.cluster.consensus.strategy import NOBODY, Members
 from gateway.cluster.consensus.zab.settings import Settings as ZabSettings
 from gateway.cluster.incoming import Identity
 from gateway.cluster.keyring import Keyring, Secret, name_of_member, read_public
-from gateway.cluster.node import GroupSpec
+from gateway.cluster.membership.admission import Advice
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.requests import Rejection, RequestResult, UnknownOutcome
+from gateway.cluster.server.node import GroupSpec
+from gateway.cluster.server.requests import Rejection, RequestResult, UnknownOutcome
 from gateway.cluster.service import ClusterMember
 from gateway.cluster.wire.commands import Outcome, Put
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import FileSystem, RealFileSystem
 from gateway.features.demo.ports import free_port
-from tests.timeouts import scaled_timeout, slowness
+from tests.support.timeouts import scaled_timeout, slowness
 
 NAME = "plant"
 GROUP = 1

@@ -22,11 +22,11 @@ from gateway.cluster.peers import MemberAddress
 from gateway.core.errors import GatewayError
 from gateway.features.demo.ports import free_port
 from gateway.terminal.control_client import call
-from tests.certificates import Authority
-from tests.client.simulate.simulator import gateway as say
+from tests.kit.simulate.simulator import gateway as say
+from tests.support.certificates import Authority
+from tests.support.timeouts import Deadline, scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import Deadline, scaled_timeout
 
 NAME: Final = "plant"
 # The `election` of a test that needs its leader to stay. A stalled disk would otherwise depose it.

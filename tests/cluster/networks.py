@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from tests.peers import in_ci, require
+from tests.support.peers import in_ci, require
 from tests.system.waiting import Background
 
 CLONE_NEWNET: Final = 0x40000000  # sched.h

@@ -10,8 +10,8 @@ from gateway.cluster.byzantine_client import ByzantineClient
 from gateway.cluster.keyring import Keyring, Secret, name_of_member, read_public, read_secret, sender_id
 from gateway.cluster.peers import MemberAddress
 from gateway.features.demo.ports import free_port
-from tests.client.simulate.simulator import gateway as say
 from tests.cluster.members import NAME, Members
+from tests.kit.simulate.simulator import gateway as say
 from tests.system.waiting import LOOPBACK
 
 CLIENT = "client-recipes"

@@ -14,11 +14,11 @@ from gateway.aio.tls import TlsFiles
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.incoming import client_name_of, contexts, member_dns_name
 from gateway.core.errors import GatewayError
-from tests.certificates import Authority
 from tests.cluster.members import NAME, Members
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.kills
 

@@ -11,18 +11,18 @@ from typing import Any
 
 import pytest
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.cluster.api import Applied, ClusterSource, KeyView, routes
-from gateway.cluster.contents import Contents
 from gateway.cluster.file_api import ClusterFiles
+from gateway.cluster.files.contents import Contents
 from gateway.cluster.wire import files as limits
 from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
 from tests.api.fake_source import FakeSource
 from tests.api.v1_rig import http_server, make_ports
-from tests.declared_limits import reaches
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 DATA = bytes(range(256)) * 20_000
 Scenario = Callable[["Store", asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]

@@ -48,7 +48,7 @@ from gateway.cluster.wire.sessions import (
     SnapshotSender,
 )
 from gateway.core.errors import RemoteProtocolError
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 HELLO = Hello(VERSION, "plant", 2, 1)
 FRAMES: tuple[Frame, ...] = (

@@ -8,9 +8,9 @@ import textwrap
 from pathlib import Path
 from typing import Any
 
-from gateway.cluster.cache.config import CacheSection
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.incoming import client_name_of
+from gateway.cluster.settings.cache import CacheSection
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
 from tests.cluster.credentials import Certificates, certificates, make_client, running_member

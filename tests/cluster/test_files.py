@@ -14,9 +14,9 @@ import pytest
 
 from tests.cluster.member_rig import TcpProxy, cache_gateway
 from tests.cluster.members import Members
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(300)]
 KEY = "manual/press.pdf"

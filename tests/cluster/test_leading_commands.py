@@ -11,7 +11,7 @@ from gateway.cluster.commanding.service import LeadingCommands
 from gateway.core.command import Outcome
 from tests.features.redundancy.command_rig import CommandRig, command_site
 from tests.features.redundancy.rig import PLC
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

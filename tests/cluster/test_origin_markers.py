@@ -8,8 +8,8 @@ import pytest
 
 from gateway.cluster.clients import execute
 from gateway.cluster.origin_markers import MARKERS, OVERWRITTEN
-from gateway.cluster.requests import Rejection, UnknownOutcome
-from gateway.cluster.store import Store
+from gateway.cluster.server.requests import Rejection, UnknownOutcome
+from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import Delete, Outcome, Put, Request
 from gateway.cluster.wire.frames import ClientRequest
 from gateway.cluster.write_rules import WriteRules

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.client.simulate.simulator import gateway as say
 from tests.cluster.members import Members
+from tests.kit.simulate.simulator import gateway as say
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.cluster.member_rig import site
 from tests.cluster.members import STABLE_ELECTION, Members
-from tests.peers import mosquitto, require
+from tests.support.peers import mosquitto, require
 from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
 from tests.system.remote_peers import TOPIC, Cloud

@@ -14,8 +14,8 @@ from gateway.cluster.api import ChangeView
 from gateway.cluster.cli.watch import format_change
 from tests.cluster.member_rig import put
 from tests.cluster.members import Members
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ from typing import Final
 from gateway.cluster.client import ClusterClient, NoAnswer
 from gateway.cluster.wire.commands import Check, Put, Transaction
 from tests.simulation.history import Call, Verdict, check_key
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import Background, until
-from tests.timeouts import scaled_timeout
 
 CLIENTS: Final = 5
 CALLS_OF_KEY: Final = 200  # then the next key is used, because longer histories take too long to check

@@ -43,18 +43,21 @@ from drivers.s7.models import S7Link, S7Tag
 from drivers.snmp.models import SnmpDevice, SnmpLink, SnmpTag
 from drivers.sparkplug.models import SparkplugDevice, SparkplugLink, SparkplugTag
 from drivers.text.models import TextDevice, TextLink
-from gateway.client.messages import models as messages
-from gateway.cluster.cache.config import CacheSection
 from gateway.cluster.config import ClusterSection
-from gateway.cluster.storage.config import EtcdSection, NatsSection, S3Section, StorageSection
-from gateway.cluster.storage.sites.config import OtherSite, SiteLine, SiteRule, SitesSection
-from gateway.cluster.storage.sites.send_config import ClassPattern, SendByClass, SendByLabel
-from gateway.config.alarms import AlarmCondition, AlarmLimit, AlarmRate, DeviceAlarm, TagAlarm
-from gateway.config.bridges import DeviceBridge, ServerBridge
-from gateway.config.console import ConsoleOpenId, ConsoleProxy, ConsoleSection
+from gateway.cluster.settings.cache import CacheSection
+from gateway.cluster.settings.send_config import ClassPattern, SendByClass, SendByLabel
+from gateway.cluster.settings.sites import OtherSite, SiteLine, SiteRule, SitesSection
+from gateway.cluster.settings.storage import EtcdSection, NatsSection, S3Section, StorageSection
 from gateway.config.document_models import DestinationModel, DocumentRoute, SourceModel
-from gateway.config.journal import HistorySection, JournalSection
-from gateway.config.lines import Rs485Mode
+from gateway.config.keys.alarms import AlarmCondition, AlarmLimit, AlarmRate, DeviceAlarm, TagAlarm
+from gateway.config.keys.console import ConsoleOpenId, ConsoleProxy, ConsoleSection
+from gateway.config.keys.journal import HistorySection, JournalSection
+from gateway.config.keys.lines import Rs485Mode
+from gateway.config.keys.patients import PatientsSection
+from gateway.config.keys.proxy import HttpProxy
+from gateway.config.keys.publish import AlarmBuffer, Buffer, Publish, PublishReport, Replay
+from gateway.config.keys.reconnect import Reconnect
+from gateway.config.keys.slow_lines import Budget, SlowReport
 from gateway.config.model import Model
 from gateway.config.models import (
     CommandPolicy,
@@ -70,13 +73,9 @@ from gateway.config.models import (
     Link,
     ScanSection,
 )
-from gateway.config.patients import PatientsSection
-from gateway.config.proxy import HttpProxy
-from gateway.config.publish import AlarmBuffer, Buffer, Publish, PublishReport, Replay
-from gateway.config.reconnect import Reconnect
-from gateway.config.slow_lines import Budget, SlowReport
+from gateway.config.resolve.bridges import DeviceBridge, ServerBridge
 from gateway.config.tag import HomeAssistantTag, Tag, Write
-from gateway.config.virtual import VirtualTag
+from gateway.config.tags.virtual import VirtualTag
 from gateway.features.alarms.config import AlarmCommands, AlarmPublish, AlarmsSection
 from gateway.features.alarms.notifications.config import MailServer, MessageTopic, NotifySection, Recipient
 from gateway.features.documents.config import DocumentsSection
@@ -85,6 +84,7 @@ from gateway.features.records.config import Record
 from gateway.features.redundancy.config import RedundancySection
 from gateway.features.shadows.config import Sync
 from gateway.fleet.config import FleetProxy, FleetSection, FleetServer, FleetShare, FleetWebhook
+from gateway.kit.messages import models as messages
 from gateway.uplink.backoff import Backoff
 from gateway.uplink.batching.config import Batching, BatchingModel
 from gateway.uplink.http.config import HttpUplink, PostingModel

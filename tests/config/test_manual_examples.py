@@ -30,7 +30,7 @@ ELSEWHERE = [  # (page, start of the blocks, test that checks all such blocks)
     ("docs/cloud-brokers.md", " files: ", "tests/uplink/mqtt/test_presets.py"),
     ("docs/cluster.md", PLAIN, "tests/cluster/test_docs_cluster.py"),
     ("docs/configuration.md", "", "tests/config/test_documentation.py"),
-    ("docs/console.md", "\nscrape_configs:", "tests/console/test_operation_api.py"),
+    ("docs/console.md", "\nscrape_configs:", "tests/console/operating/test_operation_api.py"),
     ("docs/detectors.md", " plant\ndevices:", "tests/pipeline/plan/test_docs_detectors.py"),
     ("docs/development/architecture.md", PLAIN, "tests/examples/test_feature_watchlist.py"),
     ("docs/development/simulation.md", PLAIN, "tests/simulation/gateway/test_stories.py"),
@@ -43,7 +43,7 @@ ELSEWHERE = [  # (page, start of the blocks, test that checks all such blocks)
     ("docs/shadow.md", "\nsync:", "tests/features/shadows/test_shadow_docs.py"),
     ("docs/slow-lines.md", PLAIN, "tests/pipeline/delivery/test_docs_slow_lines.py"),
     ("docs/sparkplug.md", PLAIN, "tests/uplink/sparkplug/test_docs_sparkplug.py"),
-    ("docs/tags.md", (PLAIN, " plant\n"), "tests/pipeline/translate/test_docs_tags.py"),
+    ("docs/tags.md", (PLAIN, " plant\n"), "tests/pipeline/translate/expressions/test_docs_tags.py"),
     ("docs/tags.md", " hall\n", "tests/pipeline/maps/test_docs_translation.py"),
     (
         "docs/windows.md",

@@ -7,7 +7,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from gateway.config.model import Name
 from gateway.config.values import NAME_SIZE_MAX, is_name
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 def is_accepted(value: object) -> bool:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.aio.serial import explain
+from gateway.aio.transport.serial import explain
 from gateway.config.permissions import describe_os_error
 from gateway.core.serial_line import SerialLine
 

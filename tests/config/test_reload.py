@@ -12,7 +12,7 @@ from gateway.config.load import ConfigErrors, load
 from gateway.config.site import Site
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 SITE = {
     "gateway.yaml": """

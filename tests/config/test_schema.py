@@ -9,9 +9,9 @@ from typing import Any, ClassVar
 
 import pytest
 
-from gateway.config.reader import read
+from gateway.config.parsing.reader import read
+from gateway.config.parsing.tree import to_python
 from gateway.config.schema import schema, schema_text
-from gateway.config.tree import to_python
 from tests.config.kinds import kinds
 from tests.config.loading import CONFIGS, SITES, full_schema
 

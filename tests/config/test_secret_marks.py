@@ -12,14 +12,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import Field
 
-from gateway.config.inline_secrets import find_secrets, replace_secrets
 from gateway.config.kinds import DriverModels
-from gateway.config.left_out_secrets import leave_out, restore_secrets
 from gateway.config.load import check
 from gateway.config.models import Device, Link
-from gateway.config.secret_fields import marked_keys, root_shape
 from gateway.config.secret_marks import NotSecret, Secret, SecretMark
-from gateway.config.secret_placeholders import SecretPlaceholders
+from gateway.config.secrets.inline_secrets import find_secrets, replace_secrets
+from gateway.config.secrets.left_out_secrets import leave_out, restore_secrets
+from gateway.config.secrets.secret_fields import marked_keys, root_shape
+from gateway.config.secrets.secret_placeholders import SecretPlaceholders
 from gateway.config.tag import Tag
 from gateway.config.values import FileRef
 from gateway.core.errors import ConfigError

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.config import bounded_read
+from gateway.config.parsing import bounded_read
 
 HEAD = "version: 1\ngateway: {name: gw1}\n"
 

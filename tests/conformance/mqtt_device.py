@@ -8,11 +8,11 @@ from functools import partial
 
 from driver_conformance import FLOW, LEVEL, NEIGHBOUR, SETPOINT, Adapter, Extreme, WriteFault
 from driver_conformance.cable import Cable, listen
-from gateway.client.mqtt.wire import packets as p
-from gateway.client.mqtt.wire.decode import decode, parse_fixed_header
-from gateway.client.mqtt.wire.encode import encode
-from gateway.client.mqtt.wire.terms import PacketType, Version
 from gateway.core.command import Outcome
+from gateway.kit.mqtt.wire import packets as p
+from gateway.kit.mqtt.wire.decode import decode, parse_fixed_header
+from gateway.kit.mqtt.wire.encode import encode
+from gateway.kit.mqtt.wire.terms import PacketType, Version
 
 EXTREMES = {"nan": math.nan, "above_double": 2**53 + 1, "largest": 2**64 - 1, "too_large": 2**70}
 NOT_AUTHORIZED = 0x87

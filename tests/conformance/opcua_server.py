@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from driver_conformance import FLOW, LEVEL, NEIGHBOUR, SETPOINT, Adapter, Cable, Extreme, WriteFault, listen
 from drivers.opcua import structures as ua
 from drivers.opcua.channel import Request, ServerChannel
-from drivers.opcua.security_policies import NONE_URI
+from drivers.opcua.security.security_policies import NONE_URI
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
 from gateway.core.command import Outcome

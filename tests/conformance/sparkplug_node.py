@@ -6,12 +6,12 @@ from functools import partial
 
 from driver_conformance import FLOW, LEVEL, NEIGHBOUR, SETPOINT, Adapter, Extreme, WriteFault
 from driver_conformance.cable import listen
-from gateway.client.mqtt.wire import packets as p
-from gateway.client.mqtt.wire.decode import decode, parse_fixed_header
-from gateway.client.mqtt.wire.encode import encode
-from gateway.client.mqtt.wire.terms import Version
-from gateway.client.sparkplug.wire.payload import DataType, Metric, Payload, decode_payload, encode_payload
 from gateway.core.command import Outcome
+from gateway.kit.mqtt.wire import packets as p
+from gateway.kit.mqtt.wire.decode import decode, parse_fixed_header
+from gateway.kit.mqtt.wire.encode import encode
+from gateway.kit.mqtt.wire.terms import Version
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Payload, decode_payload, encode_payload
 
 EXTREMES = {  # the metric's datatype and value field, the tag's type, the value, and the exact result
     "nan": (DataType.DOUBLE, "double_value", "float", math.nan, None),

@@ -22,7 +22,7 @@ from tests.conformance.snmp_agent import SnmpAgent
 from tests.conformance.sparkplug_node import SparkplugNode
 from tests.conformance.text_device import PolledInstrument, StreamingInstrument
 from tests.conformance.virtual import check_in_virtual_time
-from tests.plugins import install_drivers
+from tests.support.plugins import install_drivers
 
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples/driver-hwmon"

@@ -14,9 +14,9 @@ from drivers.opcua.client.driver import OpcUaClient
 from drivers.opcua.wire.standard_ids import OBJECTS
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue, ExpandedNodeId, NodeId, QualifiedName
-from gateway.config.discovered_tags import parse_discovered
 from gateway.config.load import load
-from gateway.config.served_tables import served_table
+from gateway.config.resolve.discovered_tags import parse_discovered
+from gateway.config.resolve.served_tables import served_table
 from gateway.core.command import Outcome
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.plan.kinds import kinds

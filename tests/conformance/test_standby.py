@@ -10,7 +10,7 @@ from driver_conformance.site import DEVICE, running_site
 from driver_conformance.suite import LAWS
 from drivers.dnp3.wire.terms import Function
 from drivers.opcua.wire.values import NodeId
-from gateway.core.duty import Duty
+from gateway.core.pair.duty import Duty
 from tests.conformance.can_nodes import CanOpenNode
 from tests.conformance.dnp3_outstation import Dnp3Outstation
 from tests.conformance.iec104_station import Iec104Station

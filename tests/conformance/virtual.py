@@ -12,8 +12,8 @@ from driver_conformance import check_law
 from gateway.aio.environment import Environment
 from tests.disk.small import SmallDisk
 from tests.simulation.gateway.threads import SocketEnvironment
+from tests.support.virtual_time import Outside, run
 from tests.torture.plant_surroundings import VirtualClock
-from tests.virtual_time import Outside, run
 
 
 class LawEnvironment(SocketEnvironment):

@@ -11,7 +11,7 @@ from urllib.request import HTTPCookieProcessor, Request, build_opener
 
 import msgspec
 
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 PASSWORD: Final = "long enough 1"  # shared by all test users
 

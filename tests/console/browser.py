@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any, Final
 
 from tests.console.console_process import CHROMIUM_ARGUMENTS
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 TIMEOUT_S: Final = 30  # for each action or wait, on an idle machine
 

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from tests.console.console_process import Console
 from tests.console.documents_site import start_with_documents
-from tests.dead_port import dead_port
-from tests.system.document_rig import drop
+from tests.support.dead_port import dead_port
+from tests.system.documents.document_rig import drop
 from tests.system.plant import Plant
 
 OFFSET: Final = "+05:30"  # UTC offset of the site's zone, chosen to differ from that of any test machine

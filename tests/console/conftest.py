@@ -14,11 +14,11 @@ import pytest
 from tests.console.browser import running_chromium
 from tests.console.complete_site import start_complete_site
 from tests.console.console_process import Console, start_site
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
 from tests.system.waiting import ROOT, Background, until
-from tests.timeouts import scaled_timeout
 
 
 @pytest.fixture(scope="module")

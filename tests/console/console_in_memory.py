@@ -31,7 +31,7 @@ from gateway.api.management.wire import (
     encode_frame,
 )
 from gateway.api.request import PROBLEM
-from gateway.api.server_tls import ServerTls
+from gateway.api.web.server_tls import ServerTls
 from gateway.console.app import ConsoleApp
 from tests.console.http_requests import HttpResponse
 

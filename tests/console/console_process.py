@@ -13,10 +13,10 @@ from typing import Any, Final
 
 from gateway.api.users.store import Role, UserStore
 from tests.console.api_client import PASSWORD, ApiClient
+from tests.support.timeouts import scaled_timeout
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, STOP_S, until
-from tests.timeouts import scaled_timeout
 
 CHROMIUM_ARGUMENTS: Final = (
     *("--no-sandbox", "--disable-gpu", "--no-first-run"),

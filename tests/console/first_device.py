@@ -5,7 +5,7 @@ import struct
 import pytest
 
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
-from tests.peers import mosquitto, require
+from tests.support.peers import mosquitto, require
 
 
 @pytest.fixture

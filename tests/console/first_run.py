@@ -11,8 +11,8 @@ from pathlib import Path
 from gateway.features.demo.ports import free_port
 from tests.console.api_client import PASSWORD
 from tests.console.http_requests import send_request
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 ADDRESS = r"http://\S+#code=\S+"
 

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 class HttpResponse(msgspec.Struct, frozen=True):

@@ -8,8 +8,8 @@ import urllib.request
 from typing import Any, Final
 
 from tests.console.console_process import PASSWORD, Console
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 SCRIPT: Final = ROOT / "tests/console/peer/node_modules/axe-core/axe.min.js"
 FIND: Final = """async (rules) => {

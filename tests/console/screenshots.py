@@ -22,7 +22,7 @@ from gateway.fleet.locations import Locations
 from tests.console.console_process import CHROMIUM_ARGUMENTS, PASSWORD
 from tests.console.screenshots_first_device import first_device
 from tests.fleet.busy_fleet import busy_agent, fleet_with_problems, serve_actions, served_at
-from tests.peers import PEERS
+from tests.support.peers import PEERS
 from tests.system.waiting import ROOT, until
 
 FOLDER: Final = ROOT / "docs/pictures"

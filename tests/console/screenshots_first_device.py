@@ -12,7 +12,7 @@ from tests.console.api_client import PASSWORD
 from tests.console.first_run import ADDRESS, first_run
 from tests.console.form_rig import choose_device, fill, run_test, save
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
-from tests.peers import mosquitto
+from tests.support.peers import mosquitto
 
 READINGS: Final = (230.5, 12.75, 49.98, 2938.0, 0.97, 18250.5, 231.2, 12.4, 229.8, 13.1)
 

@@ -13,7 +13,7 @@ import pytest
 from gateway.api.users.store import UserStore
 from tests.console.console_process import Console
 from tests.console.page_rig import FIND, SCRIPT
-from tests.peers import require
+from tests.support.peers import require
 from tests.system.waiting import until
 
 pytestmark = pytest.mark.interop

@@ -8,8 +8,8 @@ from gateway.console.page_list import all_parts
 from tests.console.complete_site import start_complete_site
 from tests.console.form_rig import FORM, choose_device, fill, run_test
 from tests.console.page_rig import SCRIPT
-from tests.dead_port import dead_port
-from tests.peers import require
+from tests.support.dead_port import dead_port
+from tests.support.peers import require
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]

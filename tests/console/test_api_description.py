@@ -14,9 +14,9 @@ from tests.console.console_process import Console
 from tests.console.documents_site import start_with_documents
 from tests.console.http_requests import send_request
 from tests.console.page_rig import Client
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.plant import Plant
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 

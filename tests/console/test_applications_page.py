@@ -18,10 +18,10 @@ from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
 from tests.console.console_process import PASSWORD, USERS, Console
 from tests.console.page_rig import FIND, SCRIPT
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 

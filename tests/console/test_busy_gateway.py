@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.console.console_in_memory import Gateway, console, send_request
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 class BusyGateway(Gateway):

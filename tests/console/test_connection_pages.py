@@ -13,11 +13,11 @@ from gateway.features.demo.ports import free_port
 from tests.console.console_process import start_site
 from tests.console.form_rig import save
 from tests.console.page_rig import FIND, SCRIPT
-from tests.dead_port import dead_port
-from tests.peers import mosquitto, require
+from tests.support.dead_port import dead_port
+from tests.support.peers import mosquitto, require
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 ODD = "=1+1 <b>Größe</b>"

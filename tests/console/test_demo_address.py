@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 # Two demos that start together would both find the default ports free.

@@ -14,8 +14,8 @@ import pytest
 
 from tests.console import console_in_memory as in_memory
 from tests.console.console_process import Console
+from tests.support.virtual_time import run
 from tests.system.waiting import until
-from tests.virtual_time import run
 
 pytestmark = pytest.mark.interop
 

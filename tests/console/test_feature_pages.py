@@ -7,8 +7,8 @@ import pytest
 
 from gateway.console.page_list import all_parts
 from tests.console.console_in_memory import Gateway, console, send_request
-from tests.declared_limits import reaches
-from tests.feature_packages import on_path, write_package
+from tests.support.declared_limits import reaches
+from tests.support.feature_packages import on_path, write_package
 
 FEATURE = "from gateway.core.feature import Feature\nFEATURE = Feature(contract=1, pages=('pages:PAGES',))"
 PAGES = """

@@ -12,7 +12,7 @@ from tests.console.complete_site import ODD
 from tests.console.page_rig import FIND, SCRIPT
 from tests.fleet.busy_fleet import busy_fleet, fleet_with_problems, served_at
 from tests.fleet.coordinated_fleet import run_sync
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 

@@ -13,7 +13,7 @@ from gateway.fleet.pairing.enrolment import enrol
 from gateway.fleet.pairing.token import parse_token, token_id
 from tests.console.page_rig import FIND, SCRIPT
 from tests.fleet.server.servers import RunningServer, new_gateway
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 

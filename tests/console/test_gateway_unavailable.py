@@ -12,7 +12,7 @@ from gateway.api.management.wire import WireRequest
 from gateway.console.app import ConsoleApp
 from tests.api.roles import RIGHTS
 from tests.console.console_in_memory import Answer, Gateway, HttpResponse, console, send_request
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 ANNA = {"cookie": "gateway-session=of-anna; gateway-openid=x", "accept": "text/html"}
 STANDALONE_ROUTES = {  # routes that the console serves without the gateway

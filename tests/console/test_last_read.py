@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import msgspec
 
-from gateway.api.management.live import LiveChanges
-from gateway.api.management.tag_image import TagImage
+from gateway.api.management.tags.live import LiveChanges
+from gateway.api.management.tags.tag_image import TagImage
 from gateway.api.management.wire import Catalogue, Changes, GroupInfo, TagInfo
 from gateway.console.live import LiveTabs
 from gateway.core.batch import Batch

@@ -10,7 +10,7 @@ import pytest
 
 from gateway.api.management.wire import TagInfo, WireRequest
 from tests.console.console_in_memory import Answer, Gateway, console, send_request
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 VERA = {"cookie": "gateway-session=of-vera"}
 TEXTS = (

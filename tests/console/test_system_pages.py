@@ -15,10 +15,10 @@ import pytest
 from tests.console import console_in_memory as in_memory
 from tests.console.console_process import Console
 from tests.console.page_rig import Client
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import run
 from tests.system.plant import Plant
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import run
 
 pytestmark = pytest.mark.interop
 

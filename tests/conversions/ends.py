@@ -12,7 +12,7 @@ import sys
 from functools import partial
 
 from tests.drivers.modbus.pymodbus_server import serving
-from tests.line_peer import LinePeer, line_peer
+from tests.support.line_peer import LinePeer, line_peer
 from tests.system.waiting import LOOPBACK, ROOT, Background
 
 STATUS_CODES = {

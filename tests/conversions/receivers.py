@@ -10,10 +10,10 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from tests.conversions.value_types import ROWS, as_json
-from tests.influxdb import influxdb
-from tests.line_peer import LinePeer, line_peer
-from tests.peers import mosquitto, require
-from tests.postgres import postgres
+from tests.support.influxdb import influxdb
+from tests.support.line_peer import LinePeer, line_peer
+from tests.support.peers import mosquitto, require
+from tests.support.postgres import postgres
 from tests.system.listeners import PahoListener
 from tests.system.waiting import LOOPBACK, ROOT
 

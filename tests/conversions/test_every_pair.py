@@ -15,10 +15,10 @@ from gateway.features.demo.ports import free_port
 from tests.conversions import pairs
 from tests.conversions.ends import CLIENTS, DEVICES
 from tests.conversions.pair_site import PairSite
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import Deadline, scaled_timeout
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import POLL_MAX_S, until
-from tests.timeouts import Deadline, scaled_timeout
 
 pytestmark = pytest.mark.interop
 

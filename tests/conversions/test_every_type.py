@@ -18,10 +18,10 @@ from tests.conversions import receivers
 from tests.conversions.checking import check_output
 from tests.conversions.ends import CLIENTS, STATUS_CODES, OpcuaDevice
 from tests.conversions.value_types import DATE, ROWS, as_json
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import Deadline, scaled_timeout
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import POLL_MAX_S
-from tests.timeouts import Deadline, scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 

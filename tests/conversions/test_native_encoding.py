@@ -11,15 +11,15 @@ from drivers.opcua.native_types import from_variant, has_kind, kind_of, native_n
 from drivers.opcua.quality import data_value
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, Variant
-from gateway.client.sparkplug.wire.catalogue import Catalogue
-from gateway.client.sparkplug.wire.commands import read_commands
-from gateway.client.sparkplug.wire.payload import decode_payload
-from gateway.client.sparkplug.wire.readings import read_quality
-from gateway.config.native_key import NAMED_TYPES, carrier_type
+from gateway.config.keys.native_key import NAMED_TYPES, carrier_type
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.native_type import Element, NativeType
 from gateway.core.point import Layout, Point, ValueType
+from gateway.kit.sparkplug.wire.catalogue import Catalogue
+from gateway.kit.sparkplug.wire.commands import read_commands
+from gateway.kit.sparkplug.wire.payload import decode_payload
+from gateway.kit.sparkplug.wire.readings import read_quality
 from tests.conversions.value_types import ROWS, as_json
 
 

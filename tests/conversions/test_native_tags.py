@@ -11,7 +11,7 @@ from gateway.config.editing.native_tags import with_native_key
 from gateway.config.editing.operations import Operation
 from gateway.config.editing.workspace import Workspace
 from gateway.config.tag import Tag
-from gateway.config.tag_spec import point_of
+from gateway.config.tags.tag_spec import point_of
 from gateway.core import quality as q
 from gateway.core.native_type import Element, NativeType
 from gateway.core.point import ValueType

@@ -6,14 +6,14 @@ import pytest
 
 from gateway.config.load import load
 from gateway.features.demo.ports import free_port
+from gateway.pipeline.plan.advice.dead_ends import dead_ends
 from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.dead_ends import dead_ends
 from gateway.pipeline.plan.kinds import kinds
 from tests.conversions.ends import DEVICES, ModbusClient
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 

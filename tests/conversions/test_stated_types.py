@@ -5,17 +5,17 @@ import math
 
 import pytest
 
-from drivers.opcua.client.encodable import encodable
+from drivers.opcua.client.datatypes.encodable import encodable
 from drivers.opcua.wire.values import BuiltInType
-from gateway.client.messages.values import to_structure, with_quality
 from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.command import Command
 from gateway.core.point import Layout
-from gateway.core.raw_conversion import INCOMPLETE, element_quality
+from gateway.core.values.raw_conversion import INCOMPLETE, element_quality
+from gateway.kit.messages.values import to_structure, with_quality
 from gateway.pipeline.flow.scaled_target import ScaledTarget
-from gateway.pipeline.plan.expressions import compile_expressions
+from gateway.pipeline.plan.calculated.expressions import compile_expressions
 from gateway.pipeline.plan.kinds import kinds
 
 OFFSET, UTC, NO_ZONE = "2026-03-01T12:30:00.25+01:00", "2026-03-01T11:30:00.250Z", "2026-03-01T12:30:00"

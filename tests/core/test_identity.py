@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from gateway.core.changes.outline import DeviceOutline, Outline, Succession, TagOutline
 from gateway.core.identity import Entry, Identities, Uids, match
-from gateway.core.outline import DeviceOutline, Outline, Succession, TagOutline
 from gateway.core.point import ValueType
 
 NAMES = "abcd"

@@ -6,7 +6,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.batch_rows import item_at
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 WIDTH = 30
 

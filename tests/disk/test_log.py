@@ -23,7 +23,7 @@ from gateway.disk.recovery import Recovered
 from gateway.disk.segment import FORMAT, HEADER_BYTES, Scanner
 from gateway.disk.writer import Group, LogSettings, State
 from tests.disk.faulty import Crash, FaultyFileSystem, Inode
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 HERE = Path("/log")
 SMALL = LogSettings(segment_bytes=400, commit_interval_ms=0, full_retry_ms=1)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 ROOT = Path(__file__).parents[2]
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from gateway.aio.clock import SystemClock
-from gateway.api.browse.bodies import PageQuery, validated
+from gateway.api.management.browse.bodies import PageQuery, validated
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.browse import BrowsePage, Browser, BrowseTarget, Candidate
@@ -20,7 +20,7 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.plugins import driver_plugin
 from tests.drivers.can.rig import Received
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 def site_of(folder: Path, link: dict[str, Any], device: dict[str, Any], tags: Any = None) -> Site:

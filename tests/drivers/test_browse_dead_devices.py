@@ -9,7 +9,7 @@ import pytest
 
 from gateway.core.errors import LinkError
 from tests.drivers.browse_rig import browsing, read_page, site_of
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 DEVICES = {
     "modbus": ({"host": "127.0.0.1:{}", "timeout": "20ms"}, {"unit": 1}),

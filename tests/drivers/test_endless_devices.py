@@ -20,16 +20,16 @@ from drivers.dnp3.wire import master
 from drivers.dnp3.wire.events import Failed, ResponseComplete
 from drivers.dnp3.wire.file_transfer import Download
 from drivers.dnp3.wire.terms import Function
-from drivers.iec104.inquiry import Inquiries, interrogation
 from drivers.iec104.link import Iec104Link
 from drivers.iec104.one_shot_client import OneShotClient
+from drivers.iec104.polling.inquiry import Inquiries, interrogation
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.terms import Cause, TypeId
 from firmware_bridge import agent_client, files, images
 from gateway.aio.clock import SystemClock
 from gateway.core.errors import LinkError, RemoteProtocolError
-from tests.declared_limits import reaches
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 S = 1_000_000_000
 
@@ -85,7 +85,7 @@ def test_stalled_dnp3_file_transfer_is_aborted() -> None:
     assert "too slow" in lines[0]
 
 
-@reaches("drivers.iec104.inquiry.INTERROGATION_TIMEOUTS_MAX")
+@reaches("drivers.iec104.polling.inquiry.INTERROGATION_TIMEOUTS_MAX")
 def test_an_iec104_interrogation_with_endless_values_ends() -> None:
     errors: list[str] = []
     inquiries = Inquiries(
@@ -195,7 +195,7 @@ def board(respond: Callable[[Any], dict[str, object]]) -> Any:
     return SimpleNamespace(request=ask, buffer_bytes=buffer_bytes)
 
 
-@reaches("gateway.core.transfer_time.LAG_S_MAX")
+@reaches("gateway.core.timing.transfer_time.LAG_S_MAX")
 def test_board_transfer_that_trickles_or_rewinds_is_aborted() -> None:
     def trickle(_body: object) -> dict[str, object]:
         return {"data": b"x", "len": 100_000}

@@ -20,26 +20,26 @@ from drivers.hl7.config import Hl7Source
 from drivers.hl7.receiver import Hl7Receiver
 from drivers.opcua.wire.security import SecurityMode
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Listener
-from gateway.aio.loop import loop_factory
+from gateway.aio.host.loop import loop_factory
+from gateway.aio.server.listener import Listener
 from gateway.aio.tls import verifying_context
 from gateway.cluster.incoming import Identity, IncomingConnections
 from gateway.cluster.storage.sites.wire import line_session
 from gateway.cluster.storage.sites.wire.frames import VERSION, Hello
 from gateway.cluster.wire.frames import ClientHello, encode_frame
 from gateway.config.load import load
-from gateway.core.admission import FIRST_REQUEST_NS, RESERVE_FACTOR
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.health.admission import FIRST_REQUEST_NS, RESERVE_FACTOR
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.aio.memory import until
-from tests.declared_limits import reaches
 from tests.drivers.fhir.server.fhir_callers import serving
 from tests.drivers.opcua.running_server import CONNECTIONS_MAX, USER, running, url_of
 from tests.drivers.opcua.served import Commands
-from tests.manual_clock import ManualClock
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.manual_clock import ManualClock
+from tests.support.timeouts import scaled_timeout
 
 SCANNER = "127.0.0.2"
 SITE = """
@@ -155,7 +155,7 @@ def valid(listener: Listener) -> int:
     return sum(connection.is_valid for connection in listener.connections)
 
 
-@reaches("gateway.aio.listener.CONNECTIONS_MAX")
+@reaches("gateway.aio.server.listener.CONNECTIONS_MAX")
 @pytest.mark.parametrize("protocol", REQUESTS)
 def test_a_scanner_neither_locks_out_nor_displaces_a_quiet_client(protocol: str, tmp_path: Path) -> None:
     async def main() -> None:
@@ -222,7 +222,7 @@ def test_a_sender_that_waits_for_its_acknowledgement_is_not_evicted(keys: dict[s
 
 
 def test_idle_connection_above_limit_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gateway.aio.listener._RESERVE_CHECK_S", 0.01)
+    monkeypatch.setattr("gateway.aio.server.listener._RESERVE_CHECK_S", 0.01)
 
     async def main() -> None:
         clock = ManualClock()

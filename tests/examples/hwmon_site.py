@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.dead_port import dead_port
+from tests.support.dead_port import dead_port
 
 SITE = """
 version: 1

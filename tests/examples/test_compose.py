@@ -12,10 +12,10 @@ import yaml
 from gateway.features.demo.ports import free_port
 from tests.cli.container.rig import GATEWAY, entry_point, started
 from tests.examples.compose_file import EXAMPLE, SERVICES
-from tests.peers import mosquitto, require
-from tests.postgres import postgres
+from tests.support.peers import mosquitto, require
+from tests.support.postgres import postgres
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 (DATA_SOURCE,) = yaml.safe_load((EXAMPLE / "grafana/datasources/plant.yaml").read_text())["datasources"]
 PANELS = json.loads((EXAMPLE / "grafana/dashboards/boiler.json").read_text())["panels"]

@@ -14,11 +14,11 @@ from gateway.pipeline.commands.submissions import IN_FLIGHT
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
-from tests.dead_port import dead_port
 from tests.examples.hwmon_site import SITE, site
-from tests.peers import mosquitto
-from tests.plugins import install_drivers
-from tests.timeouts import scaled_timeout
+from tests.support.dead_port import dead_port
+from tests.support.peers import mosquitto
+from tests.support.plugins import install_drivers
+from tests.support.timeouts import scaled_timeout
 
 __all__ = ["site"]  # fixtures
 

@@ -12,9 +12,9 @@ from textwrap import dedent
 import pytest
 import yaml
 
-from gateway.config.features import ENTRY_POINTS
+from gateway.config.plugins.features import ENTRY_POINTS
 from tests.console.console_process import config, start_site
-from tests.feature_packages import write_metadata
+from tests.support.feature_packages import write_metadata
 from tests.system.conftest import background, plant
 from tests.system.waiting import ROOT, until
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import random
 
 from examples.shadow import Shadow
-from gateway.core.replica import ReplicaUpdate, State
+from gateway.core.crdt.replica import ReplicaUpdate, State
 from gateway.features.shadows.messages import decode, encode_update
 from gateway.features.shadows.other_side import PeerSync, SavedSide
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 
 class LossyConnection:

@@ -8,8 +8,8 @@ import pytest
 
 from gateway.console.page_list import all_parts
 from tests.console.console_process import start_site
-from tests.dead_port import dead_port
-from tests.feature_packages import ROOT, project_without
+from tests.support.dead_port import dead_port
+from tests.support.feature_packages import ROOT, project_without
 from tests.system.conftest import background, plant
 from tests.system.waiting import until
 

@@ -9,9 +9,9 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 from gateway.features.demo.ports import free_port
-from tests.peers import LOOPBACK, require
+from tests.support.peers import LOOPBACK, require
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 AGENT = ROOT / "firmware_bridge" / "agent"
 SOURCES = [

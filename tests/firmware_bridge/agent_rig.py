@@ -12,9 +12,9 @@ from imgtool.main import imgtool
 from firmware_bridge.agent_client import AgentClient
 from firmware_bridge.board import Board
 from gateway.aio.clock import SystemClock
-from gateway.aio.udp import UdpOpener
+from gateway.aio.transport.udp import UdpOpener
 from tests.firmware_bridge.agent_board import KEY, LOOPBACK, boiler_board
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 @asynccontextmanager

@@ -11,7 +11,7 @@ from firmware_bridge.simulation.link import SimulatedOpener
 from firmware_bridge.wire.errors import SESSION_OVER
 from firmware_bridge.wire.session import Request
 from tests.aio.memory import LoopClock
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 KEY = bytes(range(32))
 

@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 from tests.firmware_bridge.agent_board import AGENT, SOURCES, STRICT
-from tests.peers import require
+from tests.support.peers import require
 from tests.system.waiting import ROOT
 
 DESK = ROOT / "tests" / "firmware_bridge" / "desk"

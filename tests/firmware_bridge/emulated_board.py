@@ -8,12 +8,12 @@ from typing import NamedTuple
 from firmware_bridge.agent_client import AgentClient
 from firmware_bridge.board import Board
 from gateway.aio.clock import SystemClock
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.features.demo.ports import free_port
 from tests.firmware_bridge.agent_board import AGENT, SOURCES
-from tests.peers import LOOPBACK, require
+from tests.support.peers import LOOPBACK, require
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
-from tests.timeouts import scaled_timeout
 
 HERE = ROOT / "tests" / "firmware_bridge" / "board"
 TARGET = [

@@ -13,7 +13,7 @@ from gateway.core.errors import GatewayError
 from tests.firmware_bridge.agent_board import LOOPBACK, boiler_board
 from tests.firmware_bridge.agent_rig import client, run_with_agent
 from tests.firmware_bridge.scenarios import SCENARIOS
-from tests.timeouts import Deadline, scaled_timeout
+from tests.support.timeouts import Deadline, scaled_timeout
 
 pytestmark = pytest.mark.interop
 

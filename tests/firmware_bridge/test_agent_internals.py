@@ -7,7 +7,7 @@ import pytest
 
 from tests.firmware_bridge.damage import damaged_messages
 from tests.firmware_bridge.desk_program import DESK, desk_program
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 CHECKS = re.findall(r"CHECK\((\w+)\),", (DESK / "checks.c").read_text())
 

@@ -18,7 +18,7 @@ from gateway.core.errors import GatewayError
 from tests.firmware_bridge.agent_board import AGENT, SOURCES, STRICT, running_board
 from tests.firmware_bridge.agent_rig import client
 from tests.firmware_bridge.scenarios import until
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 

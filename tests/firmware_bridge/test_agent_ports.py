@@ -9,9 +9,9 @@ import subprocess
 import pytest
 
 from tests.firmware_bridge.agent_board import AGENT, SOURCES, STRICT
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
-from tests.timeouts import scaled_timeout
 
 DECLARATIONS = ROOT / "tests" / "firmware_bridge" / "declarations"
 

@@ -29,7 +29,7 @@ from tests.firmware_bridge.board_rig import KEY, client, run_with_board, simulat
 from tests.firmware_bridge.damaged_responses import damaged_responses
 from tests.firmware_bridge.image_files import image_file
 from tests.firmware_bridge.scenarios import SCENARIOS
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)

@@ -8,8 +8,8 @@ import pytest
 from tests.firmware_bridge.agent_board import KEY, LOOPBACK, boiler_board
 from tests.firmware_bridge.image_files import image_file
 from tests.firmware_bridge.simulator_command import simulated_board
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 

@@ -9,7 +9,7 @@ from firmware_bridge.board import BoardRejectedError, OutcomeUnknownError
 from firmware_bridge.wire.errors import ACCESS_DENIED, BUSY, SESSION_OVER
 from firmware_bridge.wire.session import Request
 from tests.firmware_bridge.board_rig import ABOUT_RESPONSE, ForgetfulBoard
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 @pytest.mark.parametrize(

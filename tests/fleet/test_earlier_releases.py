@@ -16,10 +16,10 @@ from gateway.fleet.report import Installed, Orders, Permit, Report, SavedCopy, U
 from gateway.fleet.server.views import FleetView
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
 from tests.fleet.process_rig import Rig
-from tests.release import release_prefix, unpack_release
+from tests.support.release import release_prefix, unpack_release
+from tests.support.timeouts import scaled_timeout
 from tests.system.conftest import background, make_gateway  # noqa: F401 - fixtures
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

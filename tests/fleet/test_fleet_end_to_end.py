@@ -16,11 +16,11 @@ from gateway.fleet.cli.status import request_server
 from gateway.fleet.server.views import FleetView
 from tests.console.conftest import chromium  # noqa: F401 - a fixture
 from tests.fleet.process_rig import Rig
-from tests.peers import mosquitto
+from tests.support.peers import mosquitto
+from tests.support.timeouts import scaled_timeout
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.life_rig import site
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(600)]
 

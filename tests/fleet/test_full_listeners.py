@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.components import ListenerLoad
-from gateway.core.fullness import TURNED_AWAY_NS
+from gateway.core.health.components import ListenerLoad
+from gateway.core.health.fullness import TURNED_AWAY_NS
 from gateway.features.demo.ports import free_port
-from gateway.fleet.agent import sharing
+from gateway.fleet.agent.downloads import sharing
 from gateway.fleet.full_listeners import FullListeners
 from gateway.fleet.server.https import Limits
 from gateway.fleet.settings import Address, ShareSettings

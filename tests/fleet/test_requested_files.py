@@ -11,9 +11,9 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.local_socket import LocalRequest
 from gateway.fleet.report import Orders
 from gateway.fleet.server.requested_files import FILES_MAX, KEEP_S, RequestedFiles
-from tests.declared_limits import reaches
 from tests.fleet.busy_fleet import live_report
 from tests.fleet.coordinated_fleet import CoordinatedFleet, run_sync
+from tests.support.declared_limits import reaches
 
 NAMES = [f"pump-{number}" for number in range(FILES_MAX + 1)]
 

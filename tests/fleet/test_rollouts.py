@@ -10,8 +10,8 @@ from gateway.fleet.report import Installed, Permit, Report, Update
 from gateway.fleet.rollout import GroupPlan
 from gateway.fleet.server import coordinator
 from gateway.fleet.server.progress import stage_size
-from tests.declared_limits import reaches
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout, run_sync
+from tests.support.declared_limits import reaches
 
 TEN = [f"gw{number}" for number in range(10)]
 

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from gateway.fleet.cli.status import status_lines
 from gateway.fleet.errors import FleetError
 from gateway.fleet.report import WAIT_S_MAX, BoardImage, Installed, Permit, Report, SavedCopy, Update, Wait
-from tests.declared_limits import reaches
 from tests.fleet.coordinated_fleet import START_MS, CoordinatedFleet, rollout
+from tests.support.declared_limits import reaches
 
 MAPS = Installed(kind="maps", name="meters", version="1.4", rollout=1)
 COPY = SavedCopy(id="first", file="gateway.yaml", copy="gateway.yaml.by-hand", rollout=1)

@@ -18,7 +18,7 @@ from gateway.fleet.report import ClusterPresence, Report, Update
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.progress import RolloutProgress
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.simulation
 

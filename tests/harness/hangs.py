@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import pytest
 
-from tests.timeouts import Deadline
+from tests.support.timeouts import Deadline
 
 _INTERRUPT: Final = signal.SIGRTMIN + 5  # neither the gateway nor a test uses this signal
 _TEARDOWN_S: Final = 20.0

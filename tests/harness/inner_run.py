@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.source_files import ROOT
+from tests.support.source_files import ROOT
 
 
 def run_pytest(

@@ -11,7 +11,7 @@ from collections.abc import Generator
 
 import pytest
 
-from tests.peers import X86_ONLY, in_ci
+from tests.support.peers import X86_ONLY, in_ci
 
 
 class PeerCount:

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from gateway.aio.journald import JournalHandler
-from gateway.aio.log_writer import LineWriter
+from gateway.aio.host.journald import JournalHandler
+from gateway.aio.host.log_writer import LineWriter
 
 
 @pytest.fixture(autouse=True)

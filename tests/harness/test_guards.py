@@ -8,8 +8,8 @@ import pytest
 
 from tests.harness.connections import ConnectionGuard
 from tests.harness.scheduling import DIVIDED_FILE, slow_files
-from tests.peers import require
-from tests.source_files import ROOT
+from tests.support.peers import require
+from tests.support.source_files import ROOT
 
 
 def test_guard_accepts_only_loopback():

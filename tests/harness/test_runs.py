@@ -50,7 +50,7 @@ def test_a_worker_has_its_own_session_without_leading_it(tmp_path):
 
 TIERS = """
 import pytest
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 @seeds(1, of=2)
 def test_a(seed): pass

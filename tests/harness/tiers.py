@@ -47,7 +47,7 @@ def require_tier(needed: Tier, subject: str) -> None:
 
 
 def tier_of_program(name: str) -> Tier:
-    """Return the tier of a program that tests may start without `tests.peers.require`."""
+    """Return the tier of a program that tests may start without `tests.support.peers.require`."""
     if _TOOLCHAINS.fullmatch(name):
         return Tier.LONG
     return Tier.INTEGRATION if _SYSTEM_PROGRAMS.fullmatch(name) else Tier.BASIC

@@ -11,7 +11,7 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from drivers.folder.source import REJECTED_DIR
-from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from tests.matrix import peers
 from tests.matrix.fault_proxy import GARBAGE
 from tests.matrix.plant import Plant

@@ -92,9 +92,11 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "gateway/features/redundancy/service.py": (_NO_PAIR,),
     "gateway/features/redundancy/configuration/part.py": (_NO_PAIR,),
     "gateway/fleet/service.py": (_NO_PLANT,),
-    "gateway/runtime/link_components.py": ("link/boilers", "server/building"),
+    "gateway/runtime/connections/link_components.py": ("link/boilers", "server/building"),
     "gateway/runtime/process.py": ("service/process",),
-    "gateway/runtime/pulse_store.py": (Gap("no plant has a pulse; see tests/drivers/modbus/test_pulses.py"),),
+    "gateway/runtime/pulse_store.py": (
+        Gap("no plant has a pulse; see tests/drivers/modbus/polling/test_pulses.py"),
+    ),
     "gateway/runtime/attached_service.py": ("service/alarms",),  # any service while it starts
     "gateway/cluster/storage/service.py": ("service/storage",),
     "gateway/cluster/storage/components.py": (
@@ -106,8 +108,8 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
         "site/south",
     ),
     "gateway/runtime/store.py": ("journal/values",),
-    "gateway/runtime/uplink_health.py": ("uplink/cloud",),
-    "gateway/runtime/uplink_reports.py": ("uplink/cloud",),
+    "gateway/runtime/connections/uplink_health.py": ("uplink/cloud",),
+    "gateway/runtime/connections/uplink_reports.py": ("uplink/cloud",),
     "gateway/pipeline/status/history.py": ("service/history",),
     "gateway/pipeline/status/model.py": ("task/new feature", "service/alarms", "service/alarms"),
     "gateway/features/shadows/service.py": (_NO_PLANT,),

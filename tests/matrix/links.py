@@ -11,10 +11,10 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from drivers.s7.client import S7Client
-from gateway.client.simulate.site import SimulatedSite
 from gateway.config.load import load
 from gateway.features.demo.ports import free_port
 from gateway.features.demo.whole_plant.simulators import simulators_of
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 from tests.matrix import peers
 from tests.matrix.fault_proxy import DatagramFaultProxy, FaultProxy

@@ -19,7 +19,7 @@ from click.testing import CliRunner
 
 from drivers.hl7.connection import ReceiverConnection
 from drivers.hl7.documents import Hl7Documents
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.cli.main import cli
 from gateway.config.load import load
 from gateway.core.document_transport import OutgoingDocument
@@ -32,8 +32,8 @@ from tests.matrix import peers
 from tests.matrix.fault_proxy import GARBAGE, FaultProxy, trickle
 from tests.matrix.rows import Fault
 from tests.simulation.gateway.threads import LoopThread, SocketEnvironment
+from tests.support.timeouts import Deadline
 from tests.system.waiting import LOOPBACK
-from tests.timeouts import Deadline
 from tests.torture.plant_surroundings import (
     FailingNetwork,
     VirtualClock,

@@ -12,7 +12,7 @@ from typing import Any, Final
 from tests.matrix import peers
 from tests.matrix.plant import Plant
 from tests.matrix.rows import Fault
-from tests.peers import require
+from tests.support.peers import require
 from tests.system.waiting import LOOPBACK
 from tests.torture.plant_surroundings import Broker
 

@@ -22,18 +22,18 @@ from grpc_health.v1.health_pb2_grpc import HealthStub
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
-from tests.certificates import Authority
-from tests.client.simulate.simulator import gateway as command
 from tests.cluster.member_rig import cache_gateway
 from tests.cluster.members import STABLE_ELECTION, Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.sites.site_processes import RealSites
 from tests.cluster.storage.storage_process import Metadata, Storage
+from tests.kit.simulate.simulator import gateway as command
 from tests.matrix.fault_proxy import FaultProxy
 from tests.matrix.rows import Fault
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, Background, until
-from tests.timeouts import scaled_timeout
 
 OBJECT_BYTES: Final = 100_000
 OPEN_FILES: Final = 256

@@ -6,7 +6,7 @@ import asyncio
 import re
 from pathlib import Path
 
-from gateway.core.components import ComponentKind
+from gateway.core.health.components import ComponentKind
 from gateway.features.alarms.notifications.config import Recipient
 from gateway.pipeline.plan.plugins import drivers_with
 from gateway.pipeline.plan.uplink_plugins import UplinkModels
@@ -14,7 +14,7 @@ from gateway.runtime.service_list import service_kinds
 from tests.matrix.kinds import REPORTERS, VARIANTS, Gap
 from tests.matrix.plant import Plant
 from tests.matrix.rows import ALL, NO_DOCUMENTS, PLANT, Fault, Named, without_row
-from tests.virtual_time import Outside, run
+from tests.support.virtual_time import Outside, run
 
 ROOT = Path(__file__).parents[2]
 DRIVER_PARTS = {

@@ -13,7 +13,7 @@ from gateway.cli.main import cli
 from tests.matrix.plant import Plant
 from tests.matrix.plants import plant_of
 from tests.matrix.rows import RECOVERY_S, VIRTUAL, Fault, Named, cells, without_row
-from tests.virtual_time import Outside, run
+from tests.support.virtual_time import Outside, run
 
 pytestmark = [pytest.mark.simulation, pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.client.simulate.simulator import gateway
+from tests.kit.simulate.simulator import gateway
 from tests.matrix.rows import CACHE, CLUSTER, REAL, RECOVERY_S, Fault, Named, cells, without_row
 from tests.matrix.stores import Cache, Cluster, Sites
 from tests.system.waiting import until

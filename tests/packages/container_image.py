@@ -9,9 +9,9 @@ from contextlib import contextmanager
 
 from tests.cli.container.rig import Container, descendants
 from tests.packages.building import ROOT, only_match
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 USER = "10001"
 

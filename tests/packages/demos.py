@@ -7,7 +7,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from tests.timeouts import slowness
+from tests.support.timeouts import slowness
 
 Gateway = Callable[..., str]
 """Runs the installed command with the given arguments and returns its output. Raises if it fails."""

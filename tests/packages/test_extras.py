@@ -14,8 +14,8 @@ from packaging.requirements import Requirement
 
 from drivers.kinds import DRIVER_LIBRARIES
 from gateway.cli.main import main
-from gateway.config import installing
-from gateway.config.installing import install_instructions, missing_library_message
+from gateway.config.plugins import installing
+from gateway.config.plugins.installing import install_instructions, missing_library_message
 
 ROOT = Path(__file__).parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]

@@ -17,7 +17,7 @@ from gateway.cluster.consensus.pbft.messages import Sealed
 from gateway.cluster.consensus.pbft.settings import Settings as PbftSettings
 from gateway.cluster.consensus.raft.settings import Settings as RaftSettings
 from gateway.cluster.consensus.strategy import Members, Transfer
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from tests.parsers.entry import edit_scalars, split_chunks
 from tests.simulation.algorithms import paxos, zab
 from tests.simulation.liars import ToyKeys

@@ -14,16 +14,16 @@ from typing import Any
 import msgspec
 
 from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteRequest, SiteUnreachableError
 from gateway.cluster.wire.commands import Put
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.plant import Plant
 from tests.parsers.entry import edit_scalars
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 SITES = ["north", "south"]
 RULES = [

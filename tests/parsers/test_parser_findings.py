@@ -10,7 +10,7 @@ import pytest
 
 from drivers.dicom.validation import validate
 from drivers.dicom.wire import dataset
-from drivers.dnp3.file_server import FileServer
+from drivers.dnp3.serving.file_server import FileServer
 from drivers.dnp3.wire import fragment, objects
 from drivers.dnp3.wire.describe import describe_fragment
 from drivers.dnp3.wire.master import Request
@@ -22,14 +22,14 @@ from drivers.fhir.xml.reading import read_xml
 from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.files import FileReceiver
 from gateway.api.management import wire as management
-from gateway.client.sparkplug.wire.commands import read_commands
-from gateway.client.sparkplug.wire.payload import Metric, Payload, encode_payload
 from gateway.cluster.consensus.paxos.slots import Slots
 from gateway.cluster.consensus.strategy import Kind, Record
 from gateway.cluster.storage.applications.tokens import InvalidTokenError
 from gateway.cluster.wire import frames
 from gateway.core.errors import RemoteProtocolError
 from gateway.fleet.errors import SourceUnavailableError, UpdateRejectedError
+from gateway.kit.sparkplug.wire.commands import read_commands
+from gateway.kit.sparkplug.wire.payload import Metric, Payload, encode_payload
 from tests.drivers.dnp3.outstation_rig import run_with_server
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.drivers.dnp3.plant import Plant

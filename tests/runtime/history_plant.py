@@ -6,7 +6,7 @@ import json
 from gateway.pipeline.status.history import HistoryService
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.network import HOST
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 A = {"at": "hr:0", "type": "uint16", "unit": "W"}
 B = A | {"at": "hr:1"}

@@ -8,12 +8,12 @@ from collections import Counter
 
 import pytest
 
-from gateway.client.sparkplug.wire.payload import Payload, encode_payload
-from gateway.core.components import ComponentState
+from gateway.core.health.components import ComponentState
+from gateway.kit.sparkplug.wire.payload import Payload, encode_payload
 from tests.drivers.sparkplug.host_rig import defined, site_config
 from tests.runtime.virtual_site import VirtualSite
 from tests.simulation.gateway.peers.broker import BrokerConnection
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 class Plant:
@@ -124,7 +124,7 @@ def test_metric_that_no_tag_can_address_degrades_the_link(tmp_path):
 
 
 def test_equal_nodes_share_the_search_for_unusable_metrics(tmp_path, monkeypatch):
-    monkeypatch.setattr("gateway.runtime.tag_proposals.TRIALS_MAX", 12)
+    monkeypatch.setattr("gateway.runtime.discovery.tag_proposals.TRIALS_MAX", 12)
 
     async def main():
         plant = Plant(tmp_path, {f"n{number}": ["time", "i", "i_q", "speed"] for number in range(10)})

@@ -14,7 +14,7 @@ from gateway.core.command import Outcome, RefusalCause
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
-from tests.dead_port import dead_port
+from tests.support.dead_port import dead_port
 
 SITE = """
 version: 1

@@ -20,11 +20,11 @@ from gateway.config.load import load
 from gateway.core.command import Arrival, Command, Outcome
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.plan.kinds import kinds
+from gateway.runtime.connections.uplinks import Uplinks
 from gateway.runtime.runtime import Gateway
 from gateway.runtime.service_list import service_kinds
-from gateway.runtime.uplinks import Uplinks
 from tests.aio.memory import until
-from tests.feature_packages import on_path, write_package
+from tests.support.feature_packages import on_path, write_package
 
 SITE = 'version: 1\ngateway: {name: gw}\nhttp: {listen: "127.0.0.1:0"}\n'
 SECTION = "tally: {start: 3}\n"
@@ -46,9 +46,9 @@ class Tally(Model):
 SERVICE = """
 import asyncio, sys
 from gateway.api.topics import UplinkTopics, to_service
-from gateway.core.components import Component, ComponentKind
+from gateway.core.health.components import Component, ComponentKind
 from gateway.core.errors import InvariantError
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.service import Service, ServiceHealth
 from gateway.pipeline.flow.service import FlowService
 

@@ -16,8 +16,8 @@ from gateway.config.site import Site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import config_loader, runtime
 from tests.aio.memory import until
-from tests.dead_port import dead_port
-from tests.timeouts import scaled_timeout
+from tests.support.dead_port import dead_port
+from tests.support.timeouts import scaled_timeout
 
 CONFIG = """
 version: 1

@@ -10,11 +10,12 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Assignment, Outcome
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.translate.command import ParsedCommand
-from gateway.runtime import links, runtime
+from gateway.pipeline.translate.commands.command import ParsedCommand
+from gateway.runtime import runtime
+from gateway.runtime.connections import links
 from tests.aio.memory import until
 from tests.drivers.s7 import memory_plc
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 CONFIG = """
 version: 1

@@ -5,10 +5,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.pipeline.translate.command import ParsedCommand
+from gateway.pipeline.translate.commands.command import ParsedCommand
 from tests.drivers.s7 import memory_plc
 from tests.runtime.virtual_site import VirtualSite
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 CONFIG = """
 version: 1

@@ -10,8 +10,8 @@ from typing import Any, Self
 import msgspec
 import pytest
 
-from gateway.aio.cancellation import is_cancelling
 from gateway.aio.clock import SystemClock
+from gateway.aio.tasks.cancellation import is_cancelling
 from gateway.config.load import load
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import GatewayError
@@ -20,8 +20,8 @@ from gateway.pipeline.flow.service import FlowService
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import runtime
 from gateway.runtime.attached_service import AttachedService, ServiceKind
-from tests import virtual_time
 from tests.aio.memory import until
+from tests.support import virtual_time
 
 SITE = """
 version: 1

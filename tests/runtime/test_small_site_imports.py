@@ -6,25 +6,31 @@ import socket
 from pathlib import Path
 
 from gateway.shipped_features import SHIPPED_FEATURES
-from tests.loaded_modules import assert_not_loaded, modules_loaded_by
+from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
 
 ON_DEMAND = {
-    "difflib", "gzip", "serial", "gateway.aio.listener", "gateway.aio.udp", "gateway.features.explain.guide",
-    "gateway.pipeline.translate.plan_influx", "gateway.pipeline.translate.plan_senml",
-    "gateway.pipeline.translate.plan_template",
-}  # fmt: skip
+    "difflib",
+    "gzip",
+    "serial",
+    "gateway.aio.server.listener",
+    "gateway.aio.transport.udp",
+    "gateway.features.explain.guide",
+    "gateway.pipeline.translate.plans.plan_influx",
+    "gateway.pipeline.translate.plans.plan_senml",
+    "gateway.pipeline.translate.plans.plan_template",
+}
 NEEDED_OF_FEATURES = {
     # Tags and drivers have alarms without a section, and every site has the service `own alarms`.
     *(
         f"gateway.features.alarms.{name}"
         for name in (
             "compiling",
-            "connection_alarms",
+            "system.connection_alarms",
             "enabled",
-            "loss_alarm",
-            "restored_alarms",
-            "system_alarms",
-            "system_faults",
+            "system.loss_alarm",
+            "system.restored_alarms",
+            "system.system_alarms",
+            "system.system_faults",
         )
     ),
     # An update may be on probation even if its configuration has no `fleet` section.

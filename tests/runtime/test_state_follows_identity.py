@@ -8,16 +8,16 @@ import pytest
 from gateway.change.packed import unpack
 from gateway.config.load import load
 from gateway.core.alarms import Alarms
-from gateway.core.change_plan import Change
+from gateway.core.changes.change_plan import Change
 from gateway.features.alarms.removal import consequences
-from gateway.pipeline.plan.change_facts import describe
+from gateway.pipeline.plan.changes.change_facts import describe
+from gateway.pipeline.plan.changes.holds import Holds
 from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.holds import Holds
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.change_owners import owners
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.network import HOST
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 A = {"at": "hr:0", "type": "uint16", "unit": "W", "write": {}, "alarm": {"high": 4000}}
 B = A | {"at": "hr:1"}

@@ -18,8 +18,8 @@ from gateway.disk.log import Log
 from gateway.disk.writer import LogSettings, State
 from gateway.runtime.systemd import HEARTBEATS_MIN, Watchdog, notify_systemd, watchdog_s
 from tests.disk.faulty import FaultyFileSystem
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import run
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import run
 
 LIMIT_S = 60.0
 

@@ -9,7 +9,7 @@ import pytest
 from gateway.core.clock import NS_PER_S
 from gateway.runtime.ticker import Ticker
 from tests.pipeline.journal.support import ManualClock
-from tests.virtual_time import VirtualLoop
+from tests.support.virtual_time import VirtualLoop
 
 
 def test_ticks_do_not_drift_and_missed_ones_are_skipped() -> None:

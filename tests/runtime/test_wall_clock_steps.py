@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.runtime.virtual_site import VirtualSite
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 S = 1_000_000_000
 DAY_NS = 86_400 * S

@@ -12,7 +12,7 @@ from gateway.cluster.consensus.paxos.settings import Settings as PaxosSettings
 from gateway.cluster.consensus.zab.settings import Settings as ZabSettings
 from tests.cluster.consensus.invariants import Invariants, RaftInvariants
 from tests.cluster.consensus.paxos_invariants import WINDOW, PaxosInvariants
-from tests.cluster.consensus.pbft_invariants import PbftInvariants
+from tests.cluster.consensus.pbft.pbft_invariants import PbftInvariants
 from tests.cluster.consensus.zab_invariants import COUNTER_MAX, ZabInvariants
 
 _MS: Final = 1_000_000

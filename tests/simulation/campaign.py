@@ -12,7 +12,7 @@ import msgspec
 
 from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.consensus import quorum
-from gateway.cluster.log import GroupId
+from gateway.cluster.server.log import GroupId
 from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.simulation import doubting
 from tests.simulation.algorithms import paxos, zab

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeAlias
 
-from gateway.cluster.requests import Rejection, RequestResult, UnknownOutcome
+from gateway.cluster.server.requests import Rejection, RequestResult, UnknownOutcome
 from gateway.cluster.wire.commands import Check, Open, Outcome, Put, Transaction
 from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.simulation.history import Call, History

@@ -16,14 +16,14 @@ from gateway.cluster.consensus.pbft.saved import Saved
 from gateway.cluster.consensus.pbft.settings import Settings
 from gateway.cluster.consensus.pbft.views import era_of
 from gateway.cluster.consensus.strategy import Audit, NodeId
-from gateway.cluster.log import GroupId
-from gateway.cluster.member import Member
-from gateway.cluster.member_io import MemberMessage
-from gateway.cluster.parts import GotPart, Outline
-from gateway.cluster.requests import RequestResult
+from gateway.cluster.server.log import GroupId
+from gateway.cluster.server.member import Member
+from gateway.cluster.server.member_io import MemberMessage
+from gateway.cluster.server.parts import GotPart, Outline
+from gateway.cluster.server.requests import RequestResult
 from gateway.cluster.wire.commands import Outcome, Put
 from tests.cluster.consensus.invariants import InvariantViolationError
-from tests.cluster.consensus.pbft_invariants import WINDOW, PbftInvariants
+from tests.cluster.consensus.pbft.pbft_invariants import WINDOW, PbftInvariants
 from tests.simulation import faults
 from tests.simulation.clients import Client
 from tests.simulation.history import History, Verdict

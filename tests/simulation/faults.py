@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import Members, NodeId, Transfer
-from gateway.cluster.log import GroupId
+from gateway.cluster.server.log import GroupId
 from gateway.disk.segment import Scanner, parse_name
 from tests.simulation.machine import MS, Machine
 from tests.simulation.world import GROUP, World

@@ -36,7 +36,7 @@ from gateway.cluster.consensus.pbft.messages import (
     digest_of,
 )
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.parts import GotPart, Outline
+from gateway.cluster.server.parts import GotPart, Outline
 from gateway.cluster.wire.commands import Put, encode_request
 from gateway.cluster.wire.commands import Request as Wanted
 

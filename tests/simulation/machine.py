@@ -1,6 +1,6 @@
 """A simulated computer whose disk persists across restarts.
 
-It runs the production `gateway.cluster.node.Node` on the world's network, disk queue and clock.
+It runs the production `gateway.cluster.server.node.Node` on the world's network, disk queue and clock.
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from gateway.cluster.algorithm import Algorithm, LogReplay
 from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot
-from gateway.cluster.log import GroupId, MemberLog
-from gateway.cluster.member_io import SnapshotPolicy
-from gateway.cluster.node import GroupSpec, Node
-from gateway.cluster.snapshots import NewSnapshot, Snapshots, decode_snapshot
+from gateway.cluster.server.log import GroupId, MemberLog
+from gateway.cluster.server.member_io import SnapshotPolicy
+from gateway.cluster.server.node import GroupSpec, Node
+from gateway.cluster.server.snapshots import NewSnapshot, Snapshots, decode_snapshot
 from gateway.core.errors import RemoteProtocolError, StorageError
 from tests.cluster.consensus.invariants import CheckedStrategy, Invariants
 from tests.disk.faulty import Crash, FaultyFileSystem, Inode

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.cluster.member import Member
+from gateway.cluster.server.member import Member
 from tests.simulation.doubting import DoubtingWorld
 from tests.simulation.machine import MS, Machine
 from tests.simulation.world import GROUP, World

@@ -51,7 +51,7 @@ TESTS: Final = (  # tests that run in one process and never sleep
 )
 LEFT_OUT: Final = (  # these use their own mutants or start processes
     "tests/cluster/consensus/test_schedules_detect_mutants.py",
-    "tests/cluster/consensus/test_pbft_stories.py::test_mutant_is_detected",
+    "tests/cluster/consensus/pbft/test_pbft_stories.py::test_mutant_is_detected",
     "tests/simulation/test_mutants.py::test_a_wrong_decision_is_noticed",
     "tests/simulation/test_mutants_of_paxos_and_zab.py",
     "tests/simulation/test_complete_members.py::test_one_seed_decides_everything",

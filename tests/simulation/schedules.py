@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.cluster.requests import RequestResult
+from gateway.cluster.server.requests import RequestResult
 from gateway.cluster.wire.commands import Check, Grant, Open, Operation, Outcome, Put, Transaction
 from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.simulation.history import Call, Verdict, check_key

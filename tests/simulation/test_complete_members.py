@@ -11,10 +11,10 @@ import pytest
 
 from gateway.cluster.consensus.raft.saved import Promise
 from gateway.cluster.consensus.strategy import Kind, Load, Members, Record, Transfer, WantsSnapshot
-from gateway.cluster.log import MemberLog
-from gateway.cluster.parts import GotPart, Outline, WantParts
-from gateway.cluster.requests import Rejection, RequestResult, UnknownOutcome
-from gateway.cluster.snapshots import decode_snapshot
+from gateway.cluster.server.log import MemberLog
+from gateway.cluster.server.parts import GotPart, Outline, WantParts
+from gateway.cluster.server.requests import Rejection, RequestResult, UnknownOutcome
+from gateway.cluster.server.snapshots import decode_snapshot
 from gateway.cluster.wire.commands import Outcome, Put
 from tests.simulation.campaign import ALGORITHMS, run_seed
 from tests.simulation.doubting import DoubtingWorld

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.seeds import seeds
 from tests.simulation.doubting import run_seed
+from tests.support.seeds import seeds
 
 
 @pytest.mark.integration

@@ -9,10 +9,10 @@ import pytest
 
 from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.cluster.consensus.stage import run
-from tests.seeds import sample
 from tests.simulation.campaign import run_seed
 from tests.simulation.mutants import MUTANTS, Mutant
 from tests.simulation.schedules import SCHEDULES
+from tests.support.seeds import sample
 
 TRANSCRIPTS = Path(__file__).parents[1] / "cluster" / "consensus" / "transcripts"
 SEEDS = 8  # number of seeds for mutants that random runs find easily

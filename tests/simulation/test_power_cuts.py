@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cluster import log as member_log
 from gateway.cluster.consensus.strategy import Kind, Record
-from gateway.cluster.log import MemberLog, RecoveredRecord
+from gateway.cluster.server import log as member_log
+from gateway.cluster.server.log import MemberLog, RecoveredRecord
 from tests.disk.faulty import Crash, FaultyFileSystem
 
 HERE = Path("/log")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.seeds import seeds
 from tests.simulation.campaign import run_seed
+from tests.support.seeds import seeds
 
 
 @seeds(1, of=60)

@@ -17,9 +17,9 @@ from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.algorithms.raft import RaftAlgorithm
 from gateway.cluster.consensus.raft.settings import Settings
 from gateway.cluster.consensus.strategy import Event, Healed, Members, NodeId
-from gateway.cluster.log import GroupId
-from gateway.cluster.member import Member
-from gateway.cluster.member_io import MemberMessage
+from gateway.cluster.server.log import GroupId
+from gateway.cluster.server.member import Member
+from gateway.cluster.server.member_io import MemberMessage
 from tests.cluster.consensus.invariants import Invariants, has_quorum
 from tests.simulation.algorithms import LAWS
 from tests.simulation.machine import MS, Machine

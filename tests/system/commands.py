@@ -4,8 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.peers import ROOT
-from tests.timeouts import scaled_timeout
+from tests.support.peers import ROOT
+from tests.support.timeouts import scaled_timeout
 
 
 def command(*args: str | Path) -> str:

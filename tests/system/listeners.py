@@ -13,16 +13,16 @@ from paho.mqtt.enums import CallbackAPIVersion
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
-from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Endpoint
-from gateway.aio.tcp import TcpOpener
-from gateway.client.mqtt.wire.events import Connected, Event, Message
-from gateway.client.mqtt.wire.packets import Subscription
-from gateway.client.mqtt.wire.session import ClientSession
-from gateway.client.mqtt.wire.settings import SESSION_NEVER_EXPIRES, Settings
+from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.transport.tcp import TcpOpener
+from gateway.kit.mqtt.wire.events import Connected, Event, Message
+from gateway.kit.mqtt.wire.packets import Subscription
+from gateway.kit.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.settings import SESSION_NEVER_EXPIRES, Settings
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import LOOPBACK, READY_S, Background, until
-from tests.timeouts import scaled_timeout
 
 
 class ReceivedMessage(NamedTuple):

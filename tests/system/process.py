@@ -21,9 +21,9 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
-from tests.planted_patients import assert_no_patient_data
+from tests.support.planted_patients import assert_no_patient_data
+from tests.support.timeouts import Deadline, scaled_timeout, slowness
 from tests.system.waiting import READY_S, ROOT, STOP_S, until
-from tests.timeouts import Deadline, scaled_timeout, slowness
 
 _NOT_INHERITED: Final = {"JOURNAL_STREAM", "NOTIFY_SOCKET", "STATE_DIRECTORY", "COVERAGE_PROCESS_START"}
 _RELOADED: Final = re.compile(r"configuration applied|the previous one stays active|configuration unchanged")

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from examples.shadow import Shadow
-from tests.peers import Broker, require
+from tests.support.peers import Broker, require
 from tests.system.listeners import PahoListener
 from tests.system.waiting import until
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.peers import in_ci
+from tests.support.peers import in_ci
 
 DISK_BYTES = 3 << 20
 

@@ -9,16 +9,16 @@ from typing import Any
 
 import pytest
 
-from tests.client.simulate.simulator import gateway as say
 from tests.drivers.can.slcan_wire import slcan_wire
-from tests.peers import mosquitto, require
-from tests.system.can_site import site as can_site
+from tests.kit.simulate.simulator import gateway as say
+from tests.support.peers import mosquitto, require
+from tests.support.timeouts import scaled_timeout, within
 from tests.system.command_site import site
 from tests.system.listeners import PahoListener, ReceivedMessage
 from tests.system.plant import Plant
 from tests.system.process import Gateway
+from tests.system.protocols.can_site import site as can_site
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout, within
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 

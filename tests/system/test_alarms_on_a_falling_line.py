@@ -13,12 +13,12 @@ import pytest
 
 from bench.formula import Mode
 from bench.rig import compile_programs, plant
-from tests.peers import in_ci, mosquitto, require
+from tests.support.peers import in_ci, mosquitto, require
+from tests.support.timeouts import scaled_timeout, slowness
 from tests.system.listeners import PahoListener
 from tests.system.packet_line import FAR, NEAR, PacketLine, enter_network_namespace, running
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout, slowness
 
 LTE, EDGE = 2_500_000, 15_000  # bytes a second
 MODEM_BYTES = 64_000  # four seconds at the slow rate

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.client.simulate.simulator import gateway
+from tests.kit.simulate.simulator import gateway
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
-from tests.timeouts import scaled_timeout
 
 
 def as_process(*args: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:

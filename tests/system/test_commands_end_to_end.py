@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import msgspec
 import pytest
 
-from tests.peers import Broker, mosquitto, require
+from tests.support.peers import Broker, mosquitto, require
 from tests.system.command_site import WRITABLE, await_values, site
 from tests.system.listeners import PahoListener, ReceivedMessage
 from tests.system.plant import Plant

@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 import msgspec
 import pytest
 
+from tests.support.timeouts import scaled_timeout
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import READY_S, Background, until
-from tests.timeouts import scaled_timeout
 
 HMI = "3f1c" * 8
 RECIPES = "a07b" * 8

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.peers import mosquitto, require
+from tests.support.peers import mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway, dump_journal

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.peers import in_ci, mosquitto, require
-from tests.system.delivery_rig import account, check_against, site
+from tests.support.peers import in_ci, mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway, dump_journal
+from tests.system.publishing.delivery_rig import account, check_against, site
 from tests.system.waiting import Background, until
 from tests.system.wire import Wire
 

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 
 from gateway.aio.clock import SystemClock
 from gateway.cli.main import cli
-from tests.dead_port import dead_port
+from tests.support.dead_port import dead_port
 from tests.system.life_rig import site
 from tests.system.plant import Plant, register_value
 from tests.system.process import Gateway

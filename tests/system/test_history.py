@@ -16,12 +16,12 @@ import pytest
 
 from bench import history_data
 from gateway.core.formatting import rfc3339
-from tests.client.simulate.simulator import gateway as say
+from tests.kit.simulate.simulator import gateway as say
+from tests.support.timeouts import scaled_timeout
 from tests.system.history_requests import query_history
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.kills
 

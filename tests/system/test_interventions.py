@@ -12,17 +12,17 @@ import pytest
 from pymodbus.client import ModbusTcpClient
 
 from gateway.features.demo.ports import free_port
-from tests.client.simulate.simulator import gateway as say
-from tests.peers import LOOPBACK, mosquitto, require
+from tests.kit.simulate.simulator import gateway as say
+from tests.support.peers import LOOPBACK, mosquitto, require
+from tests.support.timeouts import scaled_timeout
 from tests.system.command_site import await_values, site
-from tests.system.control_centre import ControlCentre
 from tests.system.history_requests import query_history
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway
+from tests.system.protocols.control_centre import ControlCentre
 from tests.system.remote_peers import STATION
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 

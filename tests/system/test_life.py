@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.dead_port import dead_port
-from tests.peers import mosquitto, require
+from tests.support.dead_port import dead_port
+from tests.support.peers import mosquitto, require
+from tests.support.timeouts import scaled_timeout
 from tests.system.life_rig import STATUS, counts_of, new_plant, site
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, Background, until
 from tests.system.wire import Wire
-from tests.timeouts import scaled_timeout
 
 # Stopping
 

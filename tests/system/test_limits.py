@@ -14,11 +14,11 @@ from urllib.request import urlopen
 import pytest
 
 from gateway.features.demo.ports import free_port
-from tests.limits import DOCUMENT
+from tests.support.limits import DOCUMENT
+from tests.support.timeouts import scaled_timeout
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, READY_S, ROOT, STOP_S, until
-from tests.timeouts import scaled_timeout
 
 
 def site(plant: Plant, http: int = 0) -> dict[str, object]:

@@ -18,10 +18,10 @@ from pathlib import Path
 
 import pytest
 
-from gateway.config.console import ConsoleSection
+from gateway.config.keys.console import ConsoleSection
 from gateway.config.models import HttpSection
 from tests.drivers.dicom.namespace import run_in_namespace
-from tests.peers import require
+from tests.support.peers import require
 from tests.system.waiting import ROOT, until
 
 TRY_IT = re.compile(r"^#+ +try it\b", re.IGNORECASE | re.MULTILINE)

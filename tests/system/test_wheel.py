@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from tests.examples.hwmon_site import site
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
-from tests.timeouts import scaled_timeout
 
 __all__ = ["site"]
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

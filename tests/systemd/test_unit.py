@@ -11,8 +11,8 @@ import pytest
 
 from gateway.api.management.service import CONSOLE_USER, STORAGE_USER
 from gateway.fleet.locations import Locations
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 SYSTEMD = Path(__file__).parents[2] / "systemd"
 UNIT = SYSTEMD / "edge-gateway.service"

@@ -14,7 +14,7 @@ from gateway.pipeline.views.source import Points, PointView, Status
 from gateway.terminal.table import TableView
 from tests.api.fake_source import FakeSource, plant_points, plant_status
 from tests.api.v1_rig import http_server
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 def draw(view: TableView, *, width: int = 80, height: int = 24, has_colour: bool = False) -> str:

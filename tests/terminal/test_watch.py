@@ -17,8 +17,8 @@ from gateway.terminal.http_client import NotAGatewayError
 from gateway.terminal.table import TableView
 from gateway.terminal.watch import interrupted_by_sigterm, refresh, watch
 from tests.api.fake_source import FakeSource, point
+from tests.support.timeouts import scaled_timeout
 from tests.terminal.table_rig import serve_http
-from tests.timeouts import scaled_timeout
 
 
 def test_client_reads_points_status_and_health_over_one_connection() -> None:

@@ -15,7 +15,7 @@ from pathlib import Path
 from gateway.config.values import duration_ns
 from tests.firmware_bridge.damage import damaged_messages
 from tests.firmware_bridge.damaged_responses import damaged_responses
-from tests.peers import mosquitto
+from tests.support.peers import mosquitto
 from tests.system.waiting import ROOT, Background
 from tests.torture.growth import SoakResult
 from tests.torture.kills import BROKER, Campaign

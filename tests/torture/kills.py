@@ -24,7 +24,7 @@ from gateway.core.point import Priority
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.inspection import inspect_journal
 from gateway.pipeline.journal.reader import Record
-from tests.peers import Broker
+from tests.support.peers import Broker
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant, counting_tags, wrong_values
 from tests.system.process import Gateway, no_tracebacks

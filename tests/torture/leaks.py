@@ -13,10 +13,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from tests import virtual_time
 from tests.simulation.gateway.runner import perform, start_parts
 from tests.simulation.gateway.trace import Trace
 from tests.simulation.gateway.world import World
+from tests.support import virtual_time
 from tests.torture.growth import WARM_UP, Sample, SoakResult, growth, minimum_counts, process_counts
 
 QUIET_S: Final = 200  # at the end of a cycle, for deliveries to catch up

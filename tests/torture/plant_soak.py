@@ -22,19 +22,19 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
-from gateway.client.simulate.site import SimulatedSite
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.features.demo.ports import HOST, copy_with_free_ports, demo_config
 from gateway.features.demo.whole_plant.checker import Checker
 from gateway.features.demo.whole_plant.simulators import simulators_of
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.disk.small import SmallDisk
+from tests.support.virtual_time import Outside, run
 from tests.torture.growth import HOUR_NS, WARM_UP, Sample, SoakResult, growth, minimum_counts, process_counts
 from tests.torture.plant_surroundings import IS_SPARED, Broker, FailingNetwork, VirtualClock, stand_ins
-from tests.virtual_time import Outside, run
 
 STEP_NS: Final = 300 * 10**9
 OUTAGE_S_MAX: Final = 1800

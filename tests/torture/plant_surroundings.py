@@ -31,19 +31,19 @@ from gateway.core.errors import LinkError
 from tests.disk.small import SmallDisk
 from tests.runtime.virtual_site import packet_size, varint_size
 from tests.simulation.gateway.threads import SocketEnvironment
-from tests.virtual_time import START_NS
+from tests.support.virtual_time import START_NS
 
 HOUSEKEEPING_S: Final = 120.0
 HOUSEKEEPING: Final = frozenset({
-    "drivers.dnp3.server._check_clock",
+    "drivers.dnp3.serving.server._check_clock",
     "drivers.hl7.receiver._watch",
     "drivers.mqtt.driver._mark_stale_tags",
     "drivers.opcua.client.monitoring._poll",
     "drivers.opcua.client.monitoring._retry_missing",
     "drivers.opcua.client.monitoring.wait_for_storage",
-    "drivers.opcua.client.unread_history.run",
+    "drivers.opcua.client.backfill.unread_history.run",
     "drivers.s7.driver.wait_for_keep_alive",
-    "gateway.features.documents.router.run",
+    "gateway.features.documents.delivery.router.run",
     "gateway.pipeline.bridges.lane._run",
     "gateway.features.documents.transfer_audit.run",
     "gateway.runtime.systemd.run",
@@ -51,9 +51,9 @@ HOUSEKEEPING: Final = frozenset({
 """Loops that poll about once a second. At that rate they would take nine tenths of the run time."""
 HOUSEKEEPING_TIMERS: Final = (
     "drivers.can.j1939.bus.RENEW_INTERVAL_NS",
-    "drivers.iec104.server.SELECTION_CHECK_NS",
+    "drivers.iec104.serving.server.SELECTION_CHECK_NS",
     "drivers.sparkplug.driver.SUPERVISE_INTERVAL_NS",
-    "gateway.pipeline.flow.virtual.STALE_CHECK_NS",
+    "gateway.pipeline.flow.calculated.virtual.STALE_CHECK_NS",
     "gateway.runtime.runtime.MAINTAIN_EVERY_NS",
     "gateway.uplink.mqtt.uplink.CHECK_INTERVAL_NS",
     "gateway.pipeline.windows.engine.CLOCK_CHECK_NS",

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.peers import mosquitto, require
+from tests.support.peers import mosquitto, require
 from tests.system.waiting import Background
 from tests.torture.kills import BROKER, Campaign, Point
 

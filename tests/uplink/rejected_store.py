@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from gateway.core.accounting import RecordCounts
+from gateway.core.health.accounting import RecordCounts
 from gateway.pipeline.delivery.rejected import RejectedMessages
 from tests.uplink.mqtt.simulated import Clock
 

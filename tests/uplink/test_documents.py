@@ -11,8 +11,8 @@ import pytest
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.documents.uplink import WARN_AFTER_FAILURES, DocumentsWriter
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.flow_rig import FakeOutbox
-from tests.virtual_time import run
 
 
 @pytest.mark.parametrize(("refused", "warnings"), [(1, 0), (WARN_AFTER_FAILURES + 2, 1)])

@@ -10,7 +10,7 @@ from drivers.bacnet.values import to_value
 from drivers.bacnet.wire import values as wire
 from drivers.bacnet.wire.names import ObjectType, Property, Reliability, Segmentation, name_of
 from drivers.bacnet.wire.services import PropertyError, Reference, Result
-from gateway.client.probe.links import format_value
+from gateway.kit.probe.links import format_value
 
 _FLAGS: Final = ("in-alarm", "fault", "overridden", "out-of-service")
 _UNSPECIFIED: Final = 255

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from drivers.bacnet.catalog import ObjectInfo, valid_name
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
 
 LINK: Final = "bacnet"
 

@@ -19,10 +19,10 @@ from drivers.bacnet.catalog import BINARY_TYPES, ObjectInfo
 from drivers.bacnet.tools.draft import DraftBuilder
 from drivers.bacnet.units import UNIT_SYMBOLS
 from drivers.bacnet.wire.names import ObjectType
-from gateway.config.bounded_read import TABLE_BYTES_MAX, read_bounded
 from gateway.config.draft import Draft
-from gateway.config.scalars import clip
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.bounded_read import TABLE_BYTES_MAX, read_bounded
+from gateway.config.parsing.scalars import clip
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.workbook import Row, is_workbook, read_sheets

@@ -12,9 +12,9 @@ from drivers.bacnet.tools.draft import DraftBuilder
 from drivers.bacnet.tools.target import Target, address_keys, connect, parse_target
 from drivers.bacnet.wire.names import ObjectType
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from gateway.config.draft import Draft
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError, GatewayError
 
 

@@ -26,12 +26,12 @@ from drivers.bacnet.wire.services import (
     encode_read_multiple,
 )
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run
-from gateway.client.probe.links import confirm_request, format_value
-from gateway.client.simulate.typed_values import read_value_for
+from gateway.aio.host.loop import run
 from gateway.config.draft import flow
 from gateway.core.errors import LinkError
 from gateway.core.quality import describe, is_bad
+from gateway.kit.probe.links import confirm_request, format_value
+from gateway.kit.simulate.typed_values import read_value_for
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo, table
 

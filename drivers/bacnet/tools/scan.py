@@ -15,7 +15,7 @@ from drivers.bacnet.wire.names import ObjectType, Property
 from drivers.bacnet.wire.services import Reference
 from drivers.bacnet.wire.values import ObjectId
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run
+from gateway.aio.host.loop import run
 from gateway.core.errors import GatewayError
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo, table

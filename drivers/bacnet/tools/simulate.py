@@ -19,22 +19,22 @@ from drivers.bacnet.units import UNIT_SYMBOLS
 from drivers.bacnet.values import to_value, to_wire
 from drivers.bacnet.wire import values as wire
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run
-from gateway.aio.process import on_stop_signal
-from gateway.client.simulate.screen import print_line
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulated_values import (
+from gateway.aio.host.loop import run
+from gateway.aio.host.process import on_stop_signal
+from gateway.config.load import load
+from gateway.config.site import DeviceSpec, Site
+from gateway.core.clock import Clock
+from gateway.core.errors import ConfigError
+from gateway.core.point import Point, Value
+from gateway.kit.simulate.screen import print_line
+from gateway.kit.simulate.simulated_values import (
     ValueGenerator,
     ValueLimits,
     ValueShape,
     generator_for,
     integer_limits,
 )
-from gateway.config.load import load
-from gateway.config.site import DeviceSpec, Site
-from gateway.core.clock import Clock
-from gateway.core.errors import ConfigError
-from gateway.core.point import Point, Value
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 
 TICK_S: Final = 0.5

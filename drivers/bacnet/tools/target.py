@@ -17,8 +17,8 @@ from drivers.bacnet.wire.frames import Address
 from drivers.bacnet.wire.names import ObjectType, Property
 from drivers.bacnet.wire.services import Reference
 from drivers.bacnet.wire.values import INSTANCE_MAX, ObjectId
-from gateway.client.probe.links import link_of_options
 from gateway.core.errors import LinkError
+from gateway.kit.probe.links import link_of_options
 
 M = TypeVar("M", BacnetDevice, BacnetTag)
 _LINK_KEYS: Final = ("listen", "broadcast", "bbmd", "timeout")

@@ -27,7 +27,7 @@ from drivers.can.wire.frame import (
     Frame,
 )
 from gateway.aio.environment import current_environment
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import LinkError
 
 if TYPE_CHECKING:  # python-can is imported only if a link needs it

@@ -13,7 +13,7 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 
 from drivers.can.wire.canopen.data_types import DATA_TYPES
-from gateway.config.scalars import choice, format_value
+from gateway.config.parsing.scalars import choice, format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
 

@@ -14,8 +14,8 @@ import msgspec
 
 from drivers.can.canopen.ini import Section, parse_number, read_sections
 from drivers.can.wire.canopen.data_types import BY_CODE, DataType
-from gateway.config.bounded_read import read_bounded
-from gateway.config.scalars import clip, did_you_mean
+from gateway.config.parsing.bounded_read import read_bounded
+from gateway.config.parsing.scalars import clip, did_you_mean
 from gateway.core.encoding.text_files import decode_fixed
 
 BYTES_MAX: Final = 32_000_000

@@ -14,10 +14,10 @@ from drivers.can.protocol import Sender
 from drivers.can.wire.canopen.abort_codes import WRITE_REJECTED
 from drivers.can.wire.canopen.network import NMT, NmtCommand, State, nmt_data
 from drivers.can.wire.canopen.sdo_client import SdoResult
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import LinkError
-from gateway.core.late_inhibition import inhibition_check
+from gateway.core.pair.late_inhibition import inhibition_check
 from gateway.core.point import Value
 
 NMT_COMMANDS: Final = {

@@ -16,7 +16,7 @@ from drivers.can.database.dbc_attributes import Attributes
 from drivers.can.database.model import Database, DatabaseProblem, Message, Selection, Signal
 from drivers.can.database.text import Lines
 from drivers.can.wire.frame import EXTENDED
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 
 PROBLEMS_MAX: Final = 200
 STATEMENT_MAX: Final = 100_000  # in characters; enough for a value table with thousands of names

@@ -10,8 +10,8 @@ from typing import Final
 
 from drivers.can.database.dbc import read_dbc
 from drivers.can.database.model import Database, DatabaseProblem, Message
-from gateway.config.bounded_read import read_bounded
-from gateway.config.scalars import format_value
+from gateway.config.parsing.bounded_read import read_bounded
+from gateway.config.parsing.scalars import format_value
 from gateway.core.encoding.code_pages import misfit
 from gateway.core.encoding.text_files import decode_fixed
 from gateway.core.errors import ConfigError

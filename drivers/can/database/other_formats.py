@@ -17,7 +17,7 @@ from drivers.can.database.model import Database, DatabaseProblem, Message, Selec
 from drivers.can.database.sym import as_version_6
 from drivers.can.database.text import Lines
 from drivers.can.wire.frame import EXTENDED
-from gateway.config.scalars import clip
+from gateway.config.parsing.scalars import clip
 from gateway.core.errors import ConfigError
 
 _MESSAGES: Final = {  # patterns that match the text of one message

@@ -11,7 +11,7 @@ from typing import Final, Literal, TypeAlias, get_args
 
 import msgspec
 
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
 

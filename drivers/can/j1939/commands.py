@@ -21,7 +21,7 @@ from gateway.core import command as results
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, RefusalCause
 from gateway.core.errors import LinkError
-from gateway.core.late_inhibition import inhibition_check, reject_if_inhibited
+from gateway.core.pair.late_inhibition import inhibition_check, reject_if_inhibited
 from gateway.core.point import Value
 
 FRAME_BYTES_MAX: Final = 8

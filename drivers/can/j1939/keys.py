@@ -11,7 +11,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 from drivers.can.wire.j1939.identifier import ADDRESS_MAX, GLOBAL
 from drivers.can.wire.j1939.name import FIELDS, FUNCTIONS, NAME_MAX, NamePattern, compose
 from gateway.config.model import Model
-from gateway.config.scalars import choice, format_value
+from gateway.config.parsing.scalars import choice, format_value
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from drivers.can.database.checks import BITS_MAX, FLOAT_LENGTHS
 from drivers.can.database.model import Selection, Signal
 from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, STANDARD_MASK, format_identifier
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault
 
 # long names may contain any character

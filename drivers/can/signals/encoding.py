@@ -23,7 +23,7 @@ from drivers.can.database.model import Message, Signal
 from drivers.can.signals.expressions import FLOAT_CODES
 from drivers.can.signals.multiplexing import multiplexers_above, raw_number
 from drivers.can.signals.reserved import reserved_ranges
-from gateway.config.scalars import format_choices, format_value
+from gateway.config.parsing.scalars import format_choices, format_value
 from gateway.core.point import Value, ValueType
 
 _UNUSED_J1939: Final = b"\xff"  # SAE J1939-71, 5.1.4: unused bits are sent as "not available"

@@ -9,7 +9,7 @@ from typing import Annotated, Final, Literal, TypeAlias
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config.model import Model
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import Problem
 

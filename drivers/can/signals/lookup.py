@@ -11,7 +11,7 @@ import msgspec
 from drivers.can.database.model import Database, Message, Selection, Signal
 from drivers.can.signals.address import BitField, NamedSignal, SignalAddress
 from drivers.can.wire.frame import EXTENDED
-from gateway.config.scalars import closest_match, format_choices
+from gateway.config.parsing.scalars import closest_match, format_choices
 from gateway.core.point import ValueType
 
 _PGN_LOW: Final = 8  # the PGN is shifted past the 8-bit source address

@@ -17,7 +17,7 @@ from drivers.can.signals.encoding import StartValues, encode, is_present, raw_bi
 from drivers.can.signals.keys import MessageKeys
 from drivers.can.signals.lookup import message_named, signal_named
 from drivers.can.wire.frame import format_identifier
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
 from gateway.config.site import DeviceSpec, TagSpec
 from gateway.core.errors import PathPart, Problem
 

@@ -34,7 +34,7 @@ from drivers.can.signals.outgoing import (
 from drivers.can.signals.protection import NIBBLE_PROFILES, Protection
 from drivers.can.signals.reading import MessageReader, TagSignal
 from drivers.can.signals.sending import MessageSender, Repetition, WritableSignal
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
 from gateway.config.site import DeviceSpec, TagSpec
 from gateway.core.errors import Problem
 

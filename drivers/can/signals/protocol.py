@@ -22,7 +22,7 @@ from gateway.config.site import LinkSpec
 from gateway.core.bounded import Level
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import LinkError, Problem
-from gateway.core.late_inhibition import inhibition_check
+from gateway.core.pair.late_inhibition import inhibition_check
 from gateway.core.point import Value
 
 BYTES_MAX: Final = 8  # of a classic CAN frame

@@ -21,9 +21,9 @@ from drivers.can.signals.instances import InstanceWatch, unselected_bits, with_i
 from drivers.can.signals.multiplexing import Multiplexing, multiplexers_above
 from drivers.can.signals.protection import Protection
 from drivers.can.wire.frame import Frame
-from gateway.client.cycle_estimate import TICK_NS
 from gateway.core.point import ValueType
 from gateway.core.quality import STALE, UNCERTAIN
+from gateway.kit.cycle_estimate import TICK_NS
 
 RENEW_INTERVAL_NS: Final = TICK_NS
 """The interval at which `renew` must be called, immediately before `MissingMessages.on_deadline`."""

@@ -16,9 +16,9 @@ from drivers.can.bus.network_interface import read_interface
 from drivers.can.bus.opening import open_bus
 from drivers.can.models import CanLink
 from drivers.can.wire.frame import Frame
-from gateway.aio.process import on_stop_signal
-from gateway.client.probe.links import link_of_options
+from gateway.aio.host.process import on_stop_signal
 from gateway.core.errors import GatewayError
+from gateway.kit.probe.links import link_of_options
 from gateway.terminal.control_options import Command
 
 QUEUE_FULL_RETRY_S: Final = 0.002

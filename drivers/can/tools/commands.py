@@ -97,7 +97,7 @@ def sniff(
     from drivers.can.tools.sniff import load_database_files, sniff_recording
     from drivers.can.tools.sniff import sniff as show
     from drivers.can.tools.traffic import Traffic
-    from gateway.aio.loop import run as run_loop
+    from gateway.aio.host.loop import run as run_loop
 
     merged = load_database_files(database, is_j1939=j1939)
     is_j1939 = j1939 or merged.is_j1939
@@ -123,7 +123,7 @@ def record(channel: str, file: Path | None, zone: datetime.tzinfo, for_ns: int |
     a .log file named after the channel and the time.
     """
     from drivers.can.tools.record import record as write
-    from gateway.aio.loop import run as run_loop
+    from gateway.aio.host.loop import run as run_loop
 
     link = build_link(channel, **bus)
     now = datetime.datetime.now().astimezone()
@@ -165,7 +165,7 @@ def replay(
     from drivers.can.tools.bus import check_may_send
     from drivers.can.tools.replay import Replay
     from drivers.can.tools.replay import replay as send
-    from gateway.aio.loop import run as run_loop
+    from gateway.aio.host.loop import run as run_loop
 
     link = build_link(channel, **bus)
     check_may_send(link, is_meant=transmit)
@@ -238,7 +238,7 @@ def simulate(
     """
     from drivers.can.tools.bus import check_may_send
     from drivers.can.tools.simulate import simulate as run
-    from gateway.aio.loop import run as run_loop
+    from gateway.aio.host.loop import run as run_loop
 
     link = build_link(channel, **bus)
     check_may_send(link, is_meant=transmit)
@@ -268,6 +268,6 @@ def probe(
     gateway probe can can0 --ask
     """
     from drivers.can.tools.probe import probe as look
-    from gateway.aio.loop import run as run_loop
+    from gateway.aio.host.loop import run as run_loop
 
     raise SystemExit(run_loop(look(build_link(channel, **bus), is_asking=ask, for_s=for_ns / 1e9)))

@@ -26,9 +26,9 @@ from drivers.can.tools.import_signals import signal_keys
 from drivers.can.wire.j1939.fast_packet import is_fast_packet
 from drivers.can.wire.j1939.identifier import NULL
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError
-from gateway.core.pattern import glob
+from gateway.core.matching.pattern import glob
 from gateway.core.plugin import ImportFormat
 
 

@@ -15,8 +15,8 @@ from drivers.can.canopen.eds import DataSheet, EdsError, EdsObject, read_data_sh
 from drivers.can.canopen.ini import parse_number
 from drivers.can.wire.canopen.data_types import DataType
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
-from gateway.config.scalars import clip
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.scalars import clip
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError
 from gateway.core.plugin import ImportFormat
 

@@ -12,7 +12,7 @@ from drivers.can.signals.address import format_ranges
 from drivers.can.signals.multiplexing import multiplexers_above
 from drivers.can.signals.reserved import Reserved, hidden_states, reserved_ranges
 from drivers.can.wire.frame import format_identifier
-from gateway.config.scalars import clip
+from gateway.config.parsing.scalars import clip
 from gateway.config.values import duration_text
 from gateway.core.point import ValueType
 

@@ -13,8 +13,8 @@ from drivers.can.tools.bus import listening, run_until_stopped
 from drivers.can.tools.control_unit import ControlUnit
 from drivers.can.tools.simulated_truck import Truck
 from drivers.can.wire.frame import Frame
-from gateway.aio.stdin_lines import on_lines
-from gateway.client.simulate.screen import print_line
+from gateway.aio.host.stdin_lines import on_lines
+from gateway.kit.simulate.screen import print_line
 
 STEP_S: Final = 0.02
 HELP: Final = "fault SPN FMI · clear · quit"

@@ -16,9 +16,9 @@ from drivers.can.models import CanDevice, CanLink, CanTag
 from drivers.can.signals.encoding import compose
 from drivers.can.wire.frame import EXTENDED_MASK
 from drivers.can.wire.j1939.identifier import join
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulated_values import ValueGenerator, ValueLimits, generator_for
 from gateway.config.site import DeviceSpec
+from gateway.kit.simulate.simulated_values import ValueGenerator, ValueLimits, generator_for
+from gateway.kit.simulate.site import SimulatedSite
 
 
 class _Parameter(NamedTuple):

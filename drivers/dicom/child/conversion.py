@@ -21,7 +21,13 @@ from pydicom.uid import UID
 from pydicom.valuerep import EXPLICIT_VR_LENGTH_32, STANDARD_VR
 from pynetdicom.dsutils import split_dataset
 
-from drivers.dicom.child.clean_copy import CHUNK_BYTES, INFLATED_BYTES_MAX, TRUNCATED, UNDEFINED, Encoding
+from drivers.dicom.child.anonymising.clean_copy import (
+    CHUNK_BYTES,
+    INFLATED_BYTES_MAX,
+    TRUNCATED,
+    UNDEFINED,
+    Encoding,
+)
 from drivers.dicom.wire import parser
 from drivers.dicom.wire.parser import DEFLATED, IMPLICIT, ITEM, ITEM_END, MAGIC, PREAMBLE_BYTES, SEQUENCE_END
 

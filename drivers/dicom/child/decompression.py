@@ -29,7 +29,7 @@ from drivers.dicom.editing.file import DicomFile, ascii_value
 from drivers.dicom.editing.selection import Attribute
 from drivers.dicom.wire.parser import UNDEFINED
 from drivers.dicom.wire.streams import CHUNK_BYTES
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 
 # Limit (DICOM): One decompressed frame. The whole pixel data is limited to 4 GiB by the standard.
 # Beyond: The object is dead-lettered.

@@ -13,7 +13,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.children import python_command
+from gateway.aio.host.children import python_command
 
 # Limit (DICOM): Time to decompress one frame.
 # Beyond: The object is dead-lettered.

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from drivers.dicom.child.libraries import import_pydicom
-from gateway.core.document import ShownField, ShownPart
+from gateway.core.documents.document import ShownField, ShownPart
 from gateway.core.formatting import truncate
 
 if TYPE_CHECKING:

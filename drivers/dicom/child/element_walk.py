@@ -11,7 +11,7 @@ from typing import BinaryIO, Final, NamedTuple
 from pydicom.datadict import dictionary_VR
 from pydicom.valuerep import STANDARD_VR
 
-from drivers.dicom.child.clean_copy import TRUNCATED, UNDEFINED
+from drivers.dicom.child.anonymising.clean_copy import TRUNCATED, UNDEFINED
 from drivers.dicom.child.conversion import NESTED_MAX, ConversionError, read_strict_header
 from drivers.dicom.wire.parser import ITEM, ITEM_END, SEQUENCE_END
 

@@ -14,7 +14,7 @@ from drivers.dicom.child.channel import Channel, Message
 from drivers.dicom.child.fetching import Archive, FetchError, fetch, find_studies
 from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.wire.terms import OUT_OF_RESOURCES
-from gateway.core.document_envelope import CALLED_AE, CALLING_AE, sender_envelope
+from gateway.core.documents.document_envelope import CALLED_AE, CALLING_AE, sender_envelope
 
 SAME_PATIENT: Final = ("IssuerOfPatientID", "PatientBirthDate")
 """Attributes left out of the query because many archives lack them.

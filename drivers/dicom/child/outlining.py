@@ -18,8 +18,8 @@ import msgspec
 
 from drivers.dicom.child.describing import BINARY_VRS, NICE, value_text
 from drivers.dicom.child.libraries import import_pydicom
-from gateway.core.document import DocumentTooLargeError
-from gateway.core.document_outline import OUTLINE_BYTES_MAX, OutlineNode, check_outline_size
+from gateway.core.documents.document import DocumentTooLargeError
+from gateway.core.documents.document_outline import OUTLINE_BYTES_MAX, OutlineNode, check_outline_size
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -36,7 +36,7 @@ from drivers.dicom.wire.terms import (
 )
 from drivers.dicom.worklist.store import Worklist
 from gateway.aio.tls import server_context
-from gateway.core.document_envelope import CALLED_AE, CALLING_AE
+from gateway.core.documents.document_envelope import CALLED_AE, CALLING_AE
 from gateway.core.errors import StorageError
 
 CHUNK_BYTES: Final = 64 << 10  # the SOP class and instance UIDs are near the start

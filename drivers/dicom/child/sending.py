@@ -16,15 +16,15 @@ from pynetdicom.association import Association
 from pynetdicom.dsutils import split_dataset
 from pynetdicom.presentation import build_context
 
+from drivers.dicom.child.anonymising.clean_copy import DEFLATED, CannotDeidentifyError, write_clean_copy
+from drivers.dicom.child.anonymising.pseudonyms import Pseudonyms
 from drivers.dicom.child.associating import NO_DELAY_HANDLER, association_failure, tls_arguments
 from drivers.dicom.child.channel import Message
-from drivers.dicom.child.clean_copy import DEFLATED, CannotDeidentifyError, write_clean_copy
 from drivers.dicom.child.commitments import read_report, request_commitment
 from drivers.dicom.child.conversion import ConversionError, write_converted
 from drivers.dicom.child.decompressor import DecoderEndedError, DecompressionError, Decompressor
 from drivers.dicom.child.negotiation import CONTEXTS_MAX, UNCOMPRESSED, Context, choose_syntax, proposals
 from drivers.dicom.child.progress import reporting_progress
-from drivers.dicom.child.pseudonyms import Pseudonyms
 from drivers.dicom.child.responses import describe_response
 from drivers.dicom.child.steps import send_step
 from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, Upload, WaitingAE, uploading

@@ -16,13 +16,13 @@ from typing import Final
 import msgspec
 from pynetdicom.dsutils import split_dataset
 
+from drivers.dicom.child.anonymising.clean_copy import UNDEFINED, CannotDeidentifyError, write_clean_copy
+from drivers.dicom.child.anonymising.pseudonyms import Pseudonyms
 from drivers.dicom.child.channel import Message
-from drivers.dicom.child.clean_copy import UNDEFINED, CannotDeidentifyError, write_clean_copy
 from drivers.dicom.child.conversion import ConversionError, write_converted
 from drivers.dicom.child.decompressor import DecoderEndedError, DecompressionError, Decompressor
 from drivers.dicom.child.element_walk import PIXEL_DATA, ElementWalk, Located, Mark, Span
 from drivers.dicom.child.negotiation import UNCOMPRESSED
-from drivers.dicom.child.pseudonyms import Pseudonyms
 from drivers.dicom.wire.character_sets import initial_codec
 from drivers.dicom.wire.dataset import CHARACTER_SET, DataSet, Element
 from drivers.dicom.wire.json_model import json_attribute

@@ -12,7 +12,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.config.installing import install_instructions
+from gateway.config.plugins.installing import install_instructions
 
 
 class Definition(NamedTuple):

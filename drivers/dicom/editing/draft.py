@@ -1,4 +1,4 @@
-"""Applies the steps of an edit to a DICOM file. See `gateway.core.document_editing.Draft`."""
+"""Applies the steps of an edit to a DICOM file. See `gateway.core.documents.document_editing.Draft`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from drivers.dicom.editing.values import (
     check_multiplicity,
 )
 from drivers.dicom.wire.dataset import CHARACTER_SET
-from gateway.core.document_editing import Content, PendingWrite
+from gateway.core.documents.document_editing import Content, PendingWrite
 
 _HEADER_UIDS: Final = {0x0008_0016: 0x0002_0002, 0x0008_0018: 0x0002_0003}  # SOP class and instance
 _DIRECTORY_RECORDS: Final = 0x0004_1220

@@ -10,7 +10,7 @@ from drivers.dicom.editing.elements import Budget, Item, Piece, Span, size_of
 from drivers.dicom.wire import parser
 from drivers.dicom.wire.dataset import TRANSFER_SYNTAX
 from drivers.dicom.wire.streams import Reader, deflate
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 
 
 class DicomFile:

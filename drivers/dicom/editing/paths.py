@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from drivers.dicom.editing.dictionary import definition_of, is_private, name_of, tags_by_keyword
 from drivers.dicom.editing.values import TEXT_VRS
-from gateway.core.document_editing import PathUse
+from gateway.core.documents.document_editing import PathUse
 
 ALL: Final = -1
 """The index of `[*]`."""

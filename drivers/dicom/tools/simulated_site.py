@@ -15,7 +15,7 @@ from pynetdicom import AE, evt
 from drivers.dicom.config import DicomDestination, DicomSource
 from drivers.dicom.tools.peer import Peer
 from drivers.dicom.tools.simulation import CT, scan, send_image
-from gateway.client.simulate.site import SimulatedSite
+from gateway.kit.simulate.site import SimulatedSite
 
 IMAGES_PER_STUDY: Final = 5
 TRIES_PER_IMAGE: Final = 15  # retries within one image interval

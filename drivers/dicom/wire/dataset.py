@@ -12,7 +12,7 @@ from drivers.dicom.wire import parser
 from drivers.dicom.wire.character_sets import ESCAPE, decode_extended, initial_codec
 from drivers.dicom.wire.parser import EXPLICIT_LITTLE, UNDEFINED, Encoding, Header, format_tag
 from drivers.dicom.wire.streams import Reader
-from gateway.core.document_head import Head
+from gateway.core.documents.document_head import Head
 
 TRANSFER_SYNTAX: Final = 0x0002_0010
 CHARACTER_SET: Final = 0x0008_0005

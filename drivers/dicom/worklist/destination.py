@@ -14,11 +14,11 @@ from drivers.dicom.worklist.messages import IRRELEVANT, apply_message, read_mess
 from drivers.dicom.worklist.orders import EntryReader
 from drivers.dicom.worklist.store import Worklist
 from drivers.dicom.worklist.tables import Outcome
-from gateway.aio.detached_worker import DetachedWorker
-from gateway.core.document import DocumentKind
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.document_transport import OutgoingDocument
+from gateway.core.documents.document import DocumentKind
+from gateway.core.documents.orders import OrderKind
 from gateway.core.errors import LinkError
-from gateway.core.orders import OrderKind
 
 _log: Final = logging.getLogger("gateway.documents")
 

@@ -14,9 +14,15 @@ from drivers.dicom.worklist.records import Arrival, Entry, Step, StepIdentity, p
 from drivers.dicom.worklist.scheduling import DESCRIBING, OrderWithoutEffectError, Scheduler
 from drivers.dicom.worklist.store import Worklist
 from drivers.dicom.worklist.tables import Outcome, Tables
-from gateway.core.clinical_identity import OrderIdentity
 from gateway.core.document_transport import OutgoingDocument
-from gateway.core.orders import OrderControl, OrderKind, PatientChange, PatientChangeKind, PatientEvent
+from gateway.core.documents.clinical_identity import OrderIdentity
+from gateway.core.documents.orders import (
+    OrderControl,
+    OrderKind,
+    PatientChange,
+    PatientChangeKind,
+    PatientEvent,
+)
 
 # Limit (DICOM): Order steps or patient changes in one message to the worklist.
 # Beyond: The message is dead-lettered.

@@ -21,8 +21,8 @@ from drivers.dicom.worklist.attributes import (
     Form,
 )
 from drivers.dicom.worklist.records import Entry
-from gateway.core.document import DocumentKind, Select
-from gateway.core.orders import PatientCondition
+from gateway.core.documents.document import DocumentKind, Select
+from gateway.core.documents.orders import PatientCondition
 
 REPETITIONS_MAX: Final = 20
 TEXT_CHARACTERS_MAX: Final = 64  # LO (PS3.5, 6.2)

@@ -17,14 +17,14 @@ from drivers.dicom.worklist.records import (
     patient_of,
 )
 from drivers.dicom.worklist.tables import Tables
-from gateway.core.clinical_identity import (
+from gateway.core.documents.clinical_identity import (
     DoubtfulMatchError,
     Identifier,
     Match,
     PatientIdentity,
     select_match,
 )
-from gateway.core.orders import PatientChange, PatientEvent
+from gateway.core.documents.orders import PatientChange, PatientEvent
 
 UNCERTAIN_PATIENT: Final = (
     "found a patient number that the worklist has with an authority that cannot be compared, expected the "

@@ -20,7 +20,7 @@ from drivers.dicom.worklist.attributes import (
 )
 from drivers.dicom.worklist.orders import merge_steps
 from drivers.dicom.worklist.records import CANCELLED, Entry, Step
-from gateway.core.clinical_identity import DoubtfulMatchError, Identifier, Match, select_match
+from gateway.core.documents.clinical_identity import DoubtfulMatchError, Identifier, Match, select_match
 
 _SEVERAL_STUDIES: Final = (
     "found several studies for one procedure, expected the listed study, a procedure ID for each, or XO at "

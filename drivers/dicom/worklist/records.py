@@ -6,7 +6,13 @@ import uuid
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from drivers.dicom.worklist.attributes import BIRTH, ISSUER
-from gateway.core.clinical_identity import Confidential, Identifier, Match, OrderIdentity, PatientIdentity
+from gateway.core.documents.clinical_identity import (
+    Confidential,
+    Identifier,
+    Match,
+    OrderIdentity,
+    PatientIdentity,
+)
 
 Entry: TypeAlias = dict[str, Any]
 """A worklist entry: text by keyword, or a list of (code, scheme, meaning) for a code sequence."""

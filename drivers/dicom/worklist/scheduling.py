@@ -26,8 +26,8 @@ from drivers.dicom.worklist.procedures import (
 )
 from drivers.dicom.worklist.records import CANCELLED, COMPLETED, SCHEDULED, STARTED, Arrival, Step, new_study
 from drivers.dicom.worklist.tables import Tables
-from gateway.core.clinical_identity import DoubtfulMatchError, Match
-from gateway.core.orders import OrderControl
+from gateway.core.documents.clinical_identity import DoubtfulMatchError, Match
+from gateway.core.documents.orders import OrderControl
 
 DESCRIBING: Final = frozenset({OrderControl.ENTER, OrderControl.CHANGE, OrderControl.SCHEDULE})
 """The actions whose messages describe whole steps."""

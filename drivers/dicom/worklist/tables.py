@@ -37,7 +37,7 @@ from drivers.dicom.worklist.records import (
     StepIdentity,
     patient_of,
 )
-from gateway.core.clinical_identity import Identifier, Match, OrderIdentity, PatientIdentity
+from gateway.core.documents.clinical_identity import Identifier, Match, OrderIdentity, PatientIdentity
 
 REMEMBERED_S: Final = 90 * 86400.0  # how long cancellations, merges and moves are remembered
 IDENTITY: Final = "$identity"

@@ -21,7 +21,7 @@ from drivers.dicomweb.server.store import Store
 from drivers.dicomweb.wire.media import parse_accept
 from gateway.aio.http.server_session import BadRequestError, RequestError, RequestHead
 from gateway.aio.http.server_stream import HEADER_BYTES_MAX, ClientGoneError, ServerStream
-from gateway.config.web_address import parse_url
+from gateway.config.keys.web_address import parse_url
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.poison import failure_reason
 

@@ -18,15 +18,15 @@ from drivers.dicomweb.server.holdings import Holdings
 from drivers.dicomweb.server.requests import Requests
 from drivers.dicomweb.server.retrieve import Retrieve
 from drivers.dicomweb.server.store import Store
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.environment import current_environment
 from gateway.aio.http.server_stream import ServerStream
-from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium
-from gateway.client.credential_files import CredentialFiles
+from gateway.aio.server.listener import Connection, EvictionPolicy, Limits, Listener, Medium
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import SourceModel
-from gateway.core.components import Component
 from gateway.core.document_transport import AccessAudit, DocumentIntake, RandomAccessArchive
 from gateway.core.errors import LinkError
+from gateway.core.health.components import Component
+from gateway.kit.credential_files import CredentialFiles
 
 _log = logging.getLogger("gateway.documents")
 

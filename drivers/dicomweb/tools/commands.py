@@ -28,9 +28,9 @@ def probe(**options: object) -> None:
     from drivers.dicomweb.client import check_service, create_client
     from drivers.dicomweb.config import DicomWebDestination
     from gateway.aio.clock import SystemClock
-    from gateway.aio.loop import run
-    from gateway.client.probe.links import model_of_options
+    from gateway.aio.host.loop import run
     from gateway.core.errors import LinkError
+    from gateway.kit.probe.links import model_of_options
 
     model = model_of_options("dicomweb", options, DicomWebDestination)
 

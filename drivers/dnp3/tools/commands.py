@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from gateway.client.simulate.command import station_command
+from gateway.kit.simulate.command import station_command
 from gateway.terminal.json_output import json_option
 from gateway.terminal.options import FILE
 
 if TYPE_CHECKING:
-    from gateway.client.simulate.stations import Simulator
+    from gateway.kit.simulate.stations import Simulator
 
 _ADDRESS: Final = click.IntRange(0, 65_519)
 
@@ -84,7 +84,7 @@ def probe(
     from drivers.dnp3.tools.probe import ACTIONS, ProbeOptions
     from drivers.dnp3.tools.probe import probe as ask
     from drivers.dnp3.transport import open_tls
-    from gateway.client.probe.links import link_of_config, link_of_options
+    from gateway.kit.probe.links import link_of_config, link_of_options
 
     wire = {
         key: options.pop(key)

@@ -19,8 +19,8 @@ from drivers.dnp3.control import STATUS_FAILURES, Output, Relay, build_control
 from drivers.dnp3.link import Dnp3Link
 from drivers.dnp3.one_shot_client import OneShotClient
 from drivers.dnp3.point_address import FAMILY_OF, parse_point_address
-from drivers.dnp3.reading import read_values
-from drivers.dnp3.rejections import describe_errors
+from drivers.dnp3.polling.reading import read_values
+from drivers.dnp3.polling.rejections import describe_errors
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
@@ -43,13 +43,13 @@ from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Status
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run as run_loop
-from gateway.client.probe.links import confirm_request, format_value
-from gateway.config.bounded_read import read_bounded
+from gateway.aio.host.loop import run as run_loop
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Value
 from gateway.core.quality import describe
-from gateway.core.transfer_time import check_progress
+from gateway.core.timing.transfer_time import check_progress
+from gateway.kit.probe.links import confirm_request, format_value
 from gateway.terminal.json_output import emit, time_from_ms
 
 Echo: TypeAlias = Callable[[str], None]

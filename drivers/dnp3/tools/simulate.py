@@ -8,37 +8,37 @@ from typing import Final
 import msgspec
 
 from drivers.dnp3.config import Dnp3Device
-from drivers.dnp3.database import StaticData
 from drivers.dnp3.exposed import default_class, default_variation
-from drivers.dnp3.freezing import Freezer
 from drivers.dnp3.link import Dnp3Link
-from drivers.dnp3.outstation_events import OutstationEvents
-from drivers.dnp3.peer import Master, OutstationState
-from drivers.dnp3.request_handler import Policy
-from drivers.dnp3.served_point import ServedPoint
-from drivers.dnp3.server import Dnp3Server
+from drivers.dnp3.serving.database import StaticData
+from drivers.dnp3.serving.freezing import Freezer
+from drivers.dnp3.serving.outstation_events import OutstationEvents
+from drivers.dnp3.serving.peer import Master, OutstationState
+from drivers.dnp3.serving.request_handler import Policy
+from drivers.dnp3.serving.served_point import ServedPoint
+from drivers.dnp3.serving.server import Dnp3Server
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.transport import link_settings
 from drivers.dnp3.wire.channel import ChannelSettings
 from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
-from gateway.aio.listener import EvictionPolicy, Limits, Listener
-from gateway.client.simulate.simulated_server import SimulatedValues
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulate.stations import serve_stations
-from gateway.client.simulated_values import (
+from gateway.aio.server.listener import EvictionPolicy, Limits, Listener
+from gateway.config.site import DeviceSpec, LinkSpec, Site
+from gateway.config.values import HostPort
+from gateway.core.clock import Clock
+from gateway.core.point import Layout, Point
+from gateway.core.values.conversion import Conversion
+from gateway.kit.simulate.simulated_server import SimulatedValues
+from gateway.kit.simulate.simulated_values import (
     ValueGenerator,
     ValueLimits,
     ValueShape,
     generator_for,
     integer_limits,
 )
-from gateway.config.site import DeviceSpec, LinkSpec, Site
-from gateway.config.values import HostPort
-from gateway.core.clock import Clock
-from gateway.core.conversion import Conversion
-from gateway.core.point import Layout, Point
+from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stations import serve_stations
 
 _VALUE_LIMITS: Final = {  # value limits by point type; others are floats
     "bi": ValueLimits(shape=ValueShape.SWITCH),

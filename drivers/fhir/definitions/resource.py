@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.core.large_json import SINGLE_CALL_BYTES_MAX, decode_in_slices
+from gateway.core.encoding.large_json import SINGLE_CALL_BYTES_MAX, decode_in_slices
 
 Resource: TypeAlias = dict[str, Any]
 

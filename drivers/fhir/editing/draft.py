@@ -21,7 +21,7 @@ from drivers.fhir.editing.paths import Step, paired
 from drivers.fhir.editing.xml_elements import parse_xml
 from drivers.fhir.fhirpath.model import ValueType
 from drivers.fhir.validation.files import is_xml
-from gateway.core.document_editing import Content, PendingWrite
+from gateway.core.documents.document_editing import Content, PendingWrite
 from gateway.pipeline.translate.json_editing.draft import check_character_set
 from gateway.pipeline.translate.json_editing.paths import (
     ALL,

@@ -10,8 +10,8 @@ from typing import NamedTuple
 from drivers.fhir.editing.elements import TYPE, check_value, child_type, choice_keys, resource_types
 from drivers.fhir.fhirpath.model import ValueType
 from drivers.fhir.resource_types import RESOURCE_TYPES
-from gateway.core.document_editing import PathUse
-from gateway.core.pattern import EXCLUDE, Where, glob
+from gateway.core.documents.document_editing import PathUse
+from gateway.core.matching.pattern import EXCLUDE, Where, glob
 from gateway.pipeline.translate.json_editing import paths
 from gateway.pipeline.translate.json_editing.paths import Path, Steps
 

@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Final, TypeVar
 
 from drivers.fhir.fhirpath.errors import EvaluationError
-from gateway.core.regular_expression import RegularExpression
+from gateway.core.matching.regular_expression import RegularExpression
 
 # Limit (FHIR): Characters of a text times instructions of the regular expression that searches it.
 # Beyond: The rule is reported as not checked.

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from urllib.parse import quote, urlsplit
 
-from gateway.config.scalars import format_value
+from gateway.config.keys.web_address import PATH_SAFE, PORTS, WebAddress
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault, host_port
-from gateway.config.web_address import PATH_SAFE, PORTS, WebAddress
 
 
 def read_address(value: object) -> WebAddress:

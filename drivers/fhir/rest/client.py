@@ -15,10 +15,10 @@ from drivers.fhir.updates.server_state import RequestDeniedError
 from gateway.aio.http.async_client import NoResponseError
 from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.tls import TlsFiles
-from gateway.client.http_client import create_client
-from gateway.config.web_address import WebAddress
+from gateway.config.keys.web_address import WebAddress
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError, RemoteProtocolError
+from gateway.kit.http.http_client import create_client
 
 JSON: Final = "application/fhir+json"
 # Limit (FHIR): One response of a FHIR server.

@@ -42,9 +42,9 @@ from drivers.fhir.studies import (
 )
 from drivers.fhir.updates.completion import complete, has_update_instructions
 from drivers.fhir.updates.server_state import UpdateRejectedError
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.http.async_client import NoResponseError
 from gateway.aio.http.client_session import HttpResponse
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 

@@ -21,15 +21,15 @@ from drivers.fhir.rest.responses import RetryLaterError
 from drivers.fhir.rest.tokens import Credentials, TokenSource
 from drivers.fhir.rest.transaction_updates import ConflictTimer
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.environment import current_environment
-from gateway.client.link_keys import named_files
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import OrderKeys, OutgoingDocument
 from gateway.core.errors import LinkError
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
+from gateway.kit.link_keys import named_files
 
 _log = logging.getLogger("gateway.documents")
 

@@ -16,7 +16,13 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 
-from gateway.core.jwt import MalformedTokenError, UnverifiedToken, base64url, decode_base64url, encode_token
+from gateway.core.encoding.jwt import (
+    MalformedTokenError,
+    UnverifiedToken,
+    base64url,
+    decode_base64url,
+    encode_token,
+)
 
 TOKEN_BYTES_MAX: Final = 16_384
 RSA_BITS_MIN: Final = 2048

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from drivers.fhir.definitions.resource import write_json
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.outcomes import ISSUES_SHOWN, build_outcome
-from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.errors import LinkError
 from gateway.core.validation import Finding, Validate
 

@@ -7,8 +7,8 @@ from typing import Final
 from drivers.fhir.rest.outcomes import read_outcome, summary
 from drivers.fhir.updates.server_state import RequestDeniedError
 from gateway.aio.http.client_session import HttpResponse
-from gateway.client.http_client import retry_after_s
 from gateway.core.errors import LinkError
+from gateway.kit.http.http_client import retry_after_s
 
 RETRY_STATUSES: Final = frozenset({408, 425, 429, 500, 502, 503, 504, 507})
 # without an OperationOutcome, these suggest that the URL is not a FHIR server

@@ -14,12 +14,12 @@ import msgspec
 from drivers.fhir.rest.address import read_address
 from drivers.fhir.rest.jwt import read_private_key, sign
 from gateway.aio.tls import TlsFiles
-from gateway.client.http_client import OAUTH_RESPONSE_BYTES_MAX, create_client, request_once
-from gateway.client.oauth import AccessToken, TokenCache, TokenResponseError, json_object, request_token
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
-from gateway.config.web_address import WebAddress
+from gateway.config.keys.web_address import WebAddress
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
+from gateway.kit.http.http_client import OAUTH_RESPONSE_BYTES_MAX, create_client, request_once
+from gateway.kit.http.oauth import AccessToken, TokenCache, TokenResponseError, json_object, request_token
 
 ASSERTION_S: Final = 240  # SMART: no more than five minutes in the future
 _ASSERTION: Final = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"

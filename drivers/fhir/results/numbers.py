@@ -1,4 +1,4 @@
-"""Compares the numbers in FHIR resources by the rules of `gateway.core.clinical_identity`.
+"""Compares the numbers in FHIR resources by the rules of `gateway.core.documents.clinical_identity`.
 
 The maps give every number a `system`: that of its authority, or else that of the sending facility. Only a
 number whose message states the authority has an `assigner`.
@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.identity import Token, objects
-from gateway.core.clinical_identity import Identifier, Match, OrderIdentity
+from gateway.core.documents.clinical_identity import Identifier, Match, OrderIdentity
 
 PLACER: Final = "PLAC"
 FILLER: Final = "FILL"

@@ -36,7 +36,7 @@ from drivers.fhir.results.numbers import (
 )
 from drivers.fhir.results.procedures import compare_procedure, with_procedure_numbers
 from drivers.fhir.updates.instructions import Entry
-from gateway.core.clinical_identity import DoubtfulMatchError, Match, select_match
+from gateway.core.documents.clinical_identity import DoubtfulMatchError, Match, select_match
 
 MOVED: Final = "the server has this {} under another patient: correct PID-3, or move it back"
 OPEN: Final = frozenset({"active", "on-hold"})

@@ -25,7 +25,7 @@ from drivers.fhir.results.numbers import (
     value_tokens,
 )
 from drivers.fhir.updates.instructions import Entry, update_instructions, with_instructions
-from gateway.core.clinical_identity import Match, select_match
+from gateway.core.documents.clinical_identity import Match, select_match
 
 
 async def adopt_stored_numbers(groups: Sequence[Group], lookup: ResultLookup) -> None:

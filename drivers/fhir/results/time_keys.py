@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final
 
-from gateway.core.document import ABSENT, Absent, Conversion
+from gateway.core.documents.document import ABSENT, Absent, Conversion
 from gateway.pipeline.translate.steps import ZERO_TIME
 
 _LOCAL: Final = re.compile(r"(\d{1,14})(?:\.(\d*?)0*)?(?:[+-]\d{4})?", re.ASCII)

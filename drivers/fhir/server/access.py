@@ -13,11 +13,11 @@ from drivers.fhir.config import FhirSource, is_private
 from drivers.fhir.rest.address import read_address
 from drivers.fhir.rest.jwt import InvalidTokenError, TokenVerifier
 from gateway.aio.tls import TlsFiles
-from gateway.client.http_client import request_once
-from gateway.config.bounded_read import read_bounded
-from gateway.config.web_address import WebAddress
+from gateway.config.keys.web_address import WebAddress
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
+from gateway.kit.http.http_client import request_once
 
 KEYS_BYTES_MAX: Final = 1 << 20
 KEYS_TTL_NS: Final = 3600 * 1_000_000_000  # how long an issuer's keys are cached

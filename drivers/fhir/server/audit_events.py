@@ -22,7 +22,7 @@ from drivers.fhir.server.queries import (
 )
 from drivers.fhir.server.responses import bundle
 from drivers.fhir.server.search_parameters import time_range
-from gateway.client.audit_files import audit_lines
+from gateway.kit.audit_files import audit_lines
 from gateway.pipeline.translate.payload import rfc3339
 
 DAY_NS: Final = 86_400 * 1_000_000_000

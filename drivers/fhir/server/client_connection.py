@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 from typing import Final, Protocol
 
 from drivers.fhir.server.http_session import REQUEST_TIMEOUT_NS, Request, Response, ServerSession
-from gateway.aio.listener import Connection
-from gateway.core.admission import Phase
+from gateway.aio.server.listener import Connection
+from gateway.core.health.admission import Phase
 
 _log = logging.getLogger("gateway.documents")
 

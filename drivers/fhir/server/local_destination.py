@@ -39,8 +39,8 @@ from drivers.fhir.studies import (
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
 from drivers.fhir.updates.completion import has_update_instructions
 from drivers.fhir.updates.server_state import UpdateRejectedError
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.environment import current_environment
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.clock import Clock
 from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError, StorageError

@@ -25,7 +25,7 @@ from drivers.fhir.server.responses import BASE, FhirRequestError
 from drivers.fhir.server.search_parameters import PARAMETERS
 from drivers.fhir.server.store import ResourceStore, StoredResource, comparable_content
 from drivers.fhir.server.writes import ResourceWrites
-from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.clock import Clock
 from gateway.core.document_transport import AccessAudit, DocumentIntake
 from gateway.core.errors import GatewayError, LinkError, StorageError, StorageFull

@@ -19,9 +19,9 @@ from drivers.fhir.server.client_connection import ClientConnection
 from drivers.fhir.server.requests import FhirRequests, ResourceCheck
 from drivers.fhir.server.store import ResourceStore
 from drivers.fhir.server.writes import ResourceWrites
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.environment import current_environment
-from gateway.aio.listener import EvictionPolicy, Limits, Listener, Medium
+from gateway.aio.server.listener import EvictionPolicy, Limits, Listener, Medium
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tls import TlsFileError, TlsFiles, server_context
 from gateway.config.document_models import SourceModel
 from gateway.core.clock import Clock

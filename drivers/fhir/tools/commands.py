@@ -82,7 +82,7 @@ def probe(
     gateway probe fhir https://fhir.example/r4 --create result.json
     """
     from drivers.fhir.tools.probe import Prober, check_login
-    from gateway.aio.loop import run
+    from gateway.aio.host.loop import run
     from gateway.terminal.document_audit import TerminalDocumentAudit
 
     if what is not None and file is not None:
@@ -118,7 +118,7 @@ def simulate(listen: Any, answer: int | None, delay_ns: int, for_ns: int | None)
     content.
     """
     from drivers.fhir.tools.simulation import simulate_server
-    from gateway.aio.loop import run
+    from gateway.aio.host.loop import run
 
     for_s = None if for_ns is None else for_ns / 1e9
     run(simulate_server(listen, status=answer, delay_s=delay_ns / 1e9, for_s=for_s))

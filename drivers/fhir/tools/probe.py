@@ -20,11 +20,11 @@ from drivers.fhir.rest.delivery import ResourceDelivery
 from drivers.fhir.rest.outcomes import read_outcome
 from drivers.fhir.rest.tokens import Credentials, TokenSource
 from gateway.aio.clock import SystemClock
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.http.client_session import HttpResponse
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tls import TlsFiles
-from gateway.config.bounded_read import read_bounded
-from gateway.config.web_address import WebAddress
+from gateway.config.keys.web_address import WebAddress
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.errors import GatewayError
 from gateway.terminal.document_audit import TerminalDocumentAudit
 from gateway.terminal.json_output import emit, emit_encoded, is_json

@@ -11,10 +11,10 @@ import msgspec
 from drivers.fhir.rest.jwt import public_jwk, read_private_key
 from drivers.fhir.rest.rejections import RejectionFiles, pretty_print
 from drivers.fhir.server.audit_events import audit_event
-from gateway.client.audit_files import audit_lines
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
-from gateway.config.time_parsing import parse_time_ns
+from gateway.config.keys.time_parsing import parse_time_ns
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import GatewayError
+from gateway.kit.audit_files import audit_lines
 from gateway.pipeline.translate.payload import rfc3339
 from gateway.terminal.document_audit import TerminalDocumentAudit
 from gateway.terminal.http_client import default_state_dir

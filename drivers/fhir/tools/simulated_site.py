@@ -10,9 +10,9 @@ from drivers.fhir.config import FhirDestination
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.server.client_connection import ClientConnection
 from drivers.fhir.tools.simulation import SimulatedServer
-from gateway.aio.listener import Listener
-from gateway.client.simulate.site import SimulatedSite, Witness
+from gateway.aio.server.listener import Listener
 from gateway.config.values import HostPort
+from gateway.kit.simulate.site import SimulatedSite, Witness
 
 KEPT_MAX: Final = 200  # resources per server; each search scans all of them
 

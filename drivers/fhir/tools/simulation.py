@@ -19,7 +19,7 @@ from drivers.fhir.server.formats import JSON
 from drivers.fhir.server.http_session import Request, Response
 from drivers.fhir.transactions import with_references
 from gateway.aio.environment import current_environment
-from gateway.aio.listener import Listener
+from gateway.aio.server.listener import Listener
 from gateway.config.values import HostPort
 from gateway.terminal.text import echo
 

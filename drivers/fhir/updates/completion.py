@@ -27,7 +27,7 @@ from drivers.fhir.updates.patients import identify_patients
 from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 from drivers.fhir.updates.visit_changes import change_visits
 from drivers.fhir.updates.visits import identify_visits
-from gateway.core.clinical_identity import DoubtfulMatchError
+from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
 Step: TypeAlias = Callable[[list[Entry], ServerState], Awaitable[list[Entry]]]
 STEPS: Final[Sequence[Step]] = (identify_patients, change_visits, identify_visits, supersede)

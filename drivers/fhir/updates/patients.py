@@ -14,7 +14,7 @@ from drivers.fhir.updates.instructions import Entry, condition_of, update_instru
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.parts import assemble_resource, split_resource
 from drivers.fhir.updates.server_state import ServerState
-from gateway.core.clinical_identity import (
+from gateway.core.documents.clinical_identity import (
     DoubtfulMatchError,
     Identifier,
     Match,

@@ -37,7 +37,7 @@ from drivers.fhir.updates.visit_lookup import (
     with_number,
 )
 from drivers.fhir.updates.visits import as_new_visit, for_stored_visit, patient_of_visit
-from gateway.core.clinical_identity import DoubtfulMatchError
+from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
 _NOT_INHERITED: Final = frozenset({"id", "identifier", "partOf", "subject", "text"})
 

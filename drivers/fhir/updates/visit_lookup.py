@@ -22,7 +22,7 @@ from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import Number, compare_number, kind_of
 from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
 from drivers.fhir.updates.instructions import Entry, update_instructions
-from gateway.core.clinical_identity import DoubtfulMatchError, Match, select_match
+from gateway.core.documents.clinical_identity import DoubtfulMatchError, Match, select_match
 
 VISIT: Final = "Encounter"
 MOVED_FROM: Final = "urn:edge-gateway:moved-from"

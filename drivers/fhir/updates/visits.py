@@ -28,7 +28,7 @@ from drivers.fhir.updates.visit_lookup import (
     with_account,
     with_number,
 )
-from gateway.core.clinical_identity import DoubtfulMatchError
+from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
 
 async def identify_visits(entries: list[Entry], server: ServerState) -> list[Entry]:

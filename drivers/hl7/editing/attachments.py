@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from drivers.hl7.editing.paths import REPETITION
 from drivers.hl7.editing.tree import Place, Tree
 from drivers.hl7.wire.message import unescape
-from gateway.core.document_editing import EmbeddedFile
+from gateway.core.documents.document_editing import EmbeddedFile
 
 # By subtype. The sender does not choose other suffixes, which a receiver might execute.
 _SUFFIXES: Final = {

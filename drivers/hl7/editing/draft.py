@@ -29,7 +29,7 @@ from drivers.hl7.editing.tree import Place, Tree
 from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from drivers.hl7.wire.definitions import FIELD_TYPES
 from drivers.hl7.wire.message import DELIMITER_FIELDS, NULL, unescape
-from gateway.core.document_editing import Content, PendingWrite
+from gateway.core.documents.document_editing import Content, PendingWrite
 
 # Limit (HL7): Size of a message that a route edits.
 # Beyond: The message is dead-lettered.

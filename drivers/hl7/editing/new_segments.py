@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from drivers.hl7.editing.paths import FIELD, Path, check_text
 from drivers.hl7.wire.definitions import SEGMENTS
 from drivers.hl7.wire.message import DEFAULT, unescape
-from gateway.core.document_editing import Placeholder, TextTemplate
+from gateway.core.documents.document_editing import Placeholder, TextTemplate
 
 _DELIMITERS: Final = "|~^&"  # in the order of `Tree.separators`
 _RESERVED: Final = frozenset({"MSH", "FHS", "FTS", "BHS", "BTS", "ADD"})

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from drivers.hl7.wire.definitions import FIELD_TYPES
 from drivers.hl7.wire.message import DELIMITER_FIELDS, NULL
 from drivers.hl7.wire.value_types import VALUE_TYPES
-from gateway.core.document_editing import PathUse, SegmentUse
+from gateway.core.documents.document_editing import PathUse, SegmentUse
 
 ALL: Final = -1  # the index `[*]`
 SEGMENT, FIELD, REPETITION, COMPONENT, SUBCOMPONENT = range(5)  # the depths at which a path can end

@@ -15,7 +15,7 @@ from drivers.hl7.editing.paths import ALL, FIELD, Path, has_set_id
 from drivers.hl7.editing.tree import Place, Tree
 from drivers.hl7.wire.definitions import FIELD_TYPES
 from drivers.hl7.wire.message import NULL, unescape
-from gateway.core.document_editing import Content, EmbeddedFile, Placeholder
+from gateway.core.documents.document_editing import Content, EmbeddedFile, Placeholder
 
 _CONTROL_FIELDS: Final = frozenset({1, 2, 9, 10, 11, 12, 15, 16, 18, 20})  # of MSH
 _TEXT_TYPES: Final = frozenset({"TX", "FT", "ST"})

@@ -17,8 +17,8 @@ from drivers.hl7.wire.acks import Ack, read_ack
 from drivers.hl7.wire.batches import each_message
 from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from gateway.aio.http.client_session import HttpResponse
-from gateway.client.web_client import WebClient, WebCredentials
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.kit.http.web_client import WebClient, WebCredentials
 
 _ACKS_READ: Final = 10  # of one response; CA and AA are usual
 _INDENT: Final = re.compile(rb"(?<![^\r\n\x0b])[ \t\x00]+")

@@ -9,10 +9,10 @@ from typing import Final
 
 from drivers.hl7.config import Hl7Destination, Hl7Source
 from gateway.aio.tls import TlsFiles, client_context
-from gateway.client.credential_files import CredentialFiles
-from gateway.client.link_keys import named_files
-from gateway.client.web_client import LoginError, token_problems
-from gateway.config.web_client import SECRET_FILE_KEYS
+from gateway.config.keys.web_client import SECRET_FILE_KEYS
+from gateway.kit.credential_files import CredentialFiles
+from gateway.kit.http.web_client import LoginError, token_problems
+from gateway.kit.link_keys import named_files
 
 
 def load_credentials(model: Hl7Source | Hl7Destination) -> CredentialFiles:

@@ -32,10 +32,9 @@ from drivers.hl7.wire.acks import Ack
 from drivers.hl7.wire.header import MessageHeader
 from drivers.hl7.wire.message import prepare_for_sending
 from drivers.hl7.wire.receipts import is_receipt
-from gateway.aio.cancellation import CancelledAfterStoring
-from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.endpoint import STOPPING
-from gateway.client.web_client import WebClient
+from gateway.aio.tasks.cancellation import CancelledAfterStoring
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.document_transport import (
     AcknowledgementMatch,
@@ -44,6 +43,7 @@ from gateway.core.document_transport import (
     OutgoingDocument,
 )
 from gateway.core.errors import LinkError
+from gateway.kit.http.web_client import WebClient
 
 _log = logging.getLogger("gateway.documents")
 

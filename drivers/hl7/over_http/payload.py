@@ -15,7 +15,7 @@ from drivers.hl7.editing.escapes import recoded
 from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.message import Delimiters, codec_by_name, named_codec, with_character_set
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 
 # The specification says x-application/hl7-v2+er7, but its reference implementation accepts only this type.
 MEDIA_TYPE: Final = "application/hl7-v2"

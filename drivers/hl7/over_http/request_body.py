@@ -10,7 +10,7 @@ from typing import Final
 from drivers.hl7.wire.mllp import LARGE_BYTES
 from gateway.aio.http.server_session import RequestError, RequestHead
 from gateway.aio.http.server_stream import ServerStream
-from gateway.aio.read_ahead import ReadAheadBudget
+from gateway.aio.server.read_ahead import ReadAheadBudget
 
 _GZIP_WINDOW_BITS: Final = 31
 _DAMAGED: Final = "found a damaged body, expected one complete gzip stream"

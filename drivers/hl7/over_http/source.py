@@ -22,7 +22,7 @@ from drivers.hl7.wire.header import HEADER_BYTES_MAX, read_header
 from drivers.hl7.wire.mllp import STALL_NS
 from gateway.aio.http.server_session import BadRequestError, RequestError, RequestHead
 from gateway.aio.http.server_stream import ClientGoneError, ServerStream
-from gateway.aio.listener import Connection
+from gateway.aio.server.listener import Connection
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.document_transport import DocumentIntake
 from gateway.core.poison import isolated

@@ -9,8 +9,8 @@ import click
 
 from drivers.hl7.config import PORT
 from gateway.aio.tls import TlsFiles
+from gateway.config.keys.web_address import WebAddress, parse_url
 from gateway.config.values import HostPort, host_port
-from gateway.config.web_address import WebAddress, parse_url
 from gateway.terminal.json_output import json_option
 from gateway.terminal.options import DURATION, FILE, ParsedType, address
 
@@ -56,7 +56,7 @@ def probe(
     the audit log of the gateway on this machine.
     """
     from drivers.hl7.tools.probe import probe_receiver
-    from gateway.aio.loop import run
+    from gateway.aio.host.loop import run
     from gateway.terminal.document_audit import TerminalDocumentAudit
 
     login = {"username": username, "password_file": password_file, "token_file": token_file}
@@ -113,7 +113,7 @@ def simulate(
     temperature. The receiver prints the type, control ID and size of each message, and stores nothing.
     """
     from drivers.hl7.tools.simulation import receive, send_vital_signs
-    from gateway.aio.loop import run
+    from gateway.aio.host.loop import run
 
     for_s = None if for_ns is None else for_ns / 1e9
     if (receiver is None) == (listen is None):

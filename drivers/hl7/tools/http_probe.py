@@ -16,9 +16,9 @@ from drivers.hl7.over_http.credentials import load_credentials
 from drivers.hl7.over_http.payload import to_utf8
 from drivers.hl7.tools.probe import read_messages
 from gateway.aio.clock import SystemClock
-from gateway.client.web_client import WebClient
-from gateway.config.web_address import WebAddress
+from gateway.config.keys.web_address import WebAddress
 from gateway.core.errors import GatewayError
+from gateway.kit.http.web_client import WebClient
 from gateway.terminal.document_audit import TerminalDocumentAudit
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo

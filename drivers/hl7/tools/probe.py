@@ -13,7 +13,7 @@ from drivers.hl7.wire.batches import split
 from drivers.hl7.wire.message import prepare_for_sending
 from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFiles
-from gateway.config.bounded_read import read_bounded
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.config.values import HostPort
 from gateway.core.errors import GatewayError
 from gateway.terminal.document_audit import TerminalDocumentAudit

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 
 from drivers.hl7.config import Hl7Source
 from drivers.hl7.tools.simulation import deliver, destination_at, vital_signs, vital_signs_at
-from gateway.client.simulate.site import SimulatedSite
 from gateway.config.values import HostPort
+from gateway.kit.simulate.site import SimulatedSite
 
 
 async def simulate_site(plant: SimulatedSite) -> None:

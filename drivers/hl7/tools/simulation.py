@@ -17,11 +17,11 @@ from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.message import END, escape
 from drivers.hl7.wire.mllp import MllpSession
 from gateway.aio.environment import current_environment
-from gateway.aio.listener import Connection, Listener
+from gateway.aio.server.listener import Connection, Listener
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
-from gateway.core.document import Document
 from gateway.core.document_transport import OutgoingDocument
+from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from gateway.terminal.text import echo
 

@@ -13,8 +13,8 @@ from typing import Final
 from drivers.hl7.wire.batches import split
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.message import named_codec, prepare_for_sending
-from gateway.aio.children import python_command
-from gateway.config.bounded_read import read_bounded
+from gateway.aio.host.children import python_command
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.errors import GatewayError
 from gateway.terminal.json_output import emit
 

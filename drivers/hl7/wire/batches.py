@@ -12,7 +12,7 @@ from typing import Final
 
 from drivers.hl7.wire.blocks import BLOCK_BYTES, BYTE_ORDER_MARK, before_frame_end, segment_blocks
 from drivers.hl7.wire.boundaries import LOOKAHEAD_BYTES, NAMES, Boundaries
-from gateway.core.document import ATTACHED_BYTES_MAX, DocumentTooLargeError
+from gateway.core.documents.document import ATTACHED_BYTES_MAX, DocumentTooLargeError
 
 _BEFORE_HEAD: Final = (b"\r", b"\n", b"\x0b", BYTE_ORDER_MARK)
 _SEGMENT: Final = re.compile(rb"(?<![^\r\n])(?![BF][HT]S)[A-Z][A-Z0-9]{2}\|")

@@ -17,7 +17,7 @@ from drivers.hl7.wire.blocks import (
     normalise_terminators,
     segment_blocks,
 )
-from gateway.core.document import DocumentTooLargeError
+from gateway.core.documents.document import DocumentTooLargeError
 
 # Limit (HL7): Segments in a message that a map or `where` reads.
 # Beyond: The source rejects it (`AE`) if `where` needs it, or if all its routes have a map.

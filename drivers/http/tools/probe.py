@@ -12,16 +12,16 @@ from drivers.http.credentials import Credentials
 from drivers.http.fetching import Fetcher
 from drivers.http.models import HttpDevice, HttpLink
 from gateway.aio.clock import SystemClock
-from gateway.aio.pump import explain
-from gateway.client.browsing import raise_first
-from gateway.client.messages.listing import leaves
-from gateway.client.messages.payloads import decode_payload
-from gateway.client.messages.selection import Selector
-from gateway.client.probe.links import format_value, link_of_options
+from gateway.aio.transport.pump import explain
 from gateway.config.load import load
-from gateway.config.scalars import choice, clip
+from gateway.config.parsing.scalars import choice, clip
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.quality import describe
+from gateway.kit.browsing import raise_first
+from gateway.kit.messages.listing import leaves
+from gateway.kit.messages.payloads import decode_payload
+from gateway.kit.messages.selection import Selector
+from gateway.kit.probe.links import format_value, link_of_options
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo, table

@@ -15,25 +15,25 @@ from drivers.http.link_plan import DevicePlan, LinkPlan
 from drivers.http.models import HttpDevice, HttpLink, HttpTag
 from drivers.http.server_connection import Response, ServerConnection
 from gateway.aio.clock import SystemClock
+from gateway.aio.host.process import on_stop_signal
 from gateway.aio.http.server_session import RequestHead
-from gateway.aio.listener import Listener
-from gateway.aio.process import on_stop_signal
-from gateway.aio.pump import explain
-from gateway.client.browsing import raise_first
-from gateway.client.messages.paths import Steps, parse_path
-from gateway.client.messages.templates import build_message, sample_record
-from gateway.client.simulate.local_address import local_address
-from gateway.client.simulate.screen import print_line
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
-from gateway.client.web_client import WebClient
+from gateway.aio.server.listener import Listener
+from gateway.aio.transport.pump import explain
+from gateway.config.keys.web_client import WebClientKeys
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.config.values import HostPort
-from gateway.config.web_client import WebClientKeys
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import Value
+from gateway.kit.browsing import raise_first
+from gateway.kit.http.web_client import WebClient
+from gateway.kit.messages.paths import Steps, parse_path
+from gateway.kit.messages.templates import build_message, sample_record
+from gateway.kit.simulate.local_address import local_address
+from gateway.kit.simulate.screen import print_line
+from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 
 _LIMITS: Final = {

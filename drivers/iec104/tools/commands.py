@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from gateway.client.simulate.command import station_command
-from gateway.config.bounded_read import read_bounded
+from gateway.config.parsing.bounded_read import read_bounded
+from gateway.kit.simulate.command import station_command
 from gateway.terminal.json_output import json_option
 from gateway.terminal.options import FILE
 
 if TYPE_CHECKING:
-    from gateway.client.simulate.stations import Simulator
+    from gateway.kit.simulate.stations import Simulator
 
 
 @click.command()
@@ -114,9 +114,9 @@ def probe(
     from drivers.iec104.tools.file_transfer import deliver, fetch
     from drivers.iec104.tools.probe import ACTIONS, build_request, decode
     from drivers.iec104.tools.probe import probe as ask
-    from gateway.client.link_keys import open_tls
-    from gateway.client.probe.links import link_of_config, link_of_options
     from gateway.config.values import duration_ns
+    from gateway.kit.link_keys import open_tls
+    from gateway.kit.probe.links import link_of_config, link_of_options
 
     if arguments[0] == "decode":
         raise SystemExit(decode("".join(arguments[1:])))
@@ -185,7 +185,7 @@ def probe(
 
 
 def _span(start: str, end: str) -> tuple[int, int]:
-    from gateway.config.time_parsing import parse_time_ns
+    from gateway.config.keys.time_parsing import parse_time_ns
 
     times_ns = []
     for option, text in (("--from", start), ("--to", end)):

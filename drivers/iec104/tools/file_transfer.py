@@ -18,8 +18,8 @@ from drivers.iec104.wire.file_transfer import FileSender
 from drivers.iec104.wire.files import AcknowledgeQualifier, FileReceiver
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run as run_loop
-from gateway.client.probe.links import confirm_request
+from gateway.aio.host.loop import run as run_loop
+from gateway.kit.probe.links import confirm_request
 from gateway.terminal.json_output import emit
 
 

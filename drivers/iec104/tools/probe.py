@@ -11,12 +11,12 @@ from typing import Final
 import click
 import msgspec
 
-from drivers.iec104.command import Target, elements
 from drivers.iec104.config import COUNTER_GROUPS
 from drivers.iec104.information import COMMAND_OF, FAMILY_OF, TIMED, parse_type
 from drivers.iec104.link import Iec104Link
 from drivers.iec104.one_shot_client import OneShotClient
-from drivers.iec104.parameters import MEASURED
+from drivers.iec104.polling.command import Target, elements
+from drivers.iec104.serving.parameters import MEASURED
 from drivers.iec104.tag import PULSES
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire import elements as e
@@ -27,12 +27,12 @@ from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.files import LAST_ENTRY, Call
 from drivers.iec104.wire.terms import TYPE_NAMES, Cause, TypeId
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run as run_loop
-from gateway.client.probe.links import confirm_request, format_value
+from gateway.aio.host.loop import run as run_loop
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.formatting import rfc3339
 from gateway.core.point import Value
 from gateway.core.quality import describe
+from gateway.kit.probe.links import confirm_request, format_value
 from gateway.terminal.json_output import emit
 
 ACTIONS: Final = (

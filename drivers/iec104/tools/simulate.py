@@ -9,30 +9,30 @@ from typing import Final
 import msgspec
 
 from drivers.iec104.config import Iec104Device
-from drivers.iec104.event_encoder import Objects
 from drivers.iec104.link import Iec104Link
-from drivers.iec104.requests import Policy, ServerState
-from drivers.iec104.served import ServedObject, ServedStation, event_type_of, type_without_timestamp
-from drivers.iec104.server import Iec104Server
+from drivers.iec104.serving.event_encoder import Objects
+from drivers.iec104.serving.requests import Policy, ServerState
+from drivers.iec104.serving.served import ServedObject, ServedStation, event_type_of, type_without_timestamp
+from drivers.iec104.serving.server import Iec104Server
 from drivers.iec104.tag import Iec104Tag
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
-from gateway.aio.listener import Limits, Listener
-from gateway.client.simulate.simulated_server import SimulatedValues
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulate.stations import serve_stations
-from gateway.client.simulated_values import (
+from gateway.aio.server.listener import Limits, Listener
+from gateway.config.site import DeviceSpec, LinkSpec, Site
+from gateway.config.values import HostPort
+from gateway.core.clock import Clock
+from gateway.core.point import Layout, Point
+from gateway.core.values.conversion import Conversion
+from gateway.kit.simulate.simulated_server import SimulatedValues
+from gateway.kit.simulate.simulated_values import (
     ValueGenerator,
     ValueLimits,
     ValueShape,
     generator_for,
     integer_limits,
 )
-from gateway.config.site import DeviceSpec, LinkSpec, Site
-from gateway.config.values import HostPort
-from gateway.core.clock import Clock
-from gateway.core.conversion import Conversion
-from gateway.core.point import Layout, Point
+from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stations import serve_stations
 
 # the most recently started client receives the events
 ANY_ADDRESS: Final = (ip_network("0.0.0.0/0"), ip_network("::/0"))

@@ -43,7 +43,7 @@ def probe(
     """
     from drivers.logix.models import LogixLink
     from drivers.logix.tools.probe import run_probe
-    from gateway.client.probe.links import link_of_config, link_of_options
+    from gateway.kit.probe.links import link_of_config, link_of_options
 
     if link is None:
         model, _ = link_of_options("logix", {"host": source, **options}, LogixLink, lambda *_: (None, ()))

@@ -14,7 +14,7 @@ from xml.parsers import expat
 
 import msgspec
 
-from gateway.config.scalars import clip
+from gateway.config.parsing.scalars import clip
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets

@@ -20,8 +20,8 @@ from drivers.logix.variable import ELEMENTS_MAX, parse_type
 from drivers.logix.wire.paths import parse_tag
 from drivers.logix.wire.types import BY_NAME
 from gateway.config.draft import PLACEHOLDER_HOST, Draft, DraftDevice, DraftTag, Remark
-from gateway.config.scalars import clip
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.scalars import clip
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError
 
 # Limit (Logix): Tags, members and elements that one import of a Studio 5000 export visits.

@@ -17,13 +17,13 @@ from drivers.logix.variable import parse_type
 from drivers.logix.wire.paths import parse_tag
 from drivers.logix.wire.status import CipError
 from gateway.aio.clock import SystemClock
-from gateway.aio.pump import explain
-from gateway.client.probe.links import confirm_request, format_value
+from gateway.aio.transport.pump import explain
 from gateway.config.draft import flow
-from gateway.config.scalars import clip
+from gateway.config.parsing.scalars import clip
 from gateway.core.browse import BrowseQuery, Node
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.point import Value
+from gateway.kit.probe.links import confirm_request, format_value
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo, table
 

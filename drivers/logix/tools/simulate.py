@@ -17,15 +17,15 @@ from drivers.logix.tools.project import PREDEFINED, CipError
 from drivers.logix.tools.server import serve
 from drivers.logix.variable import STRUCTURES, Variable
 from drivers.logix.wire.types import BY_NAME
-from gateway.aio.process import on_stop_signal
-from gateway.client.simulate.screen import print_line
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
+from gateway.aio.host.process import on_stop_signal
 from gateway.config.load import load
 from gateway.config.site import Site
-from gateway.config.tag_spec import point_of
+from gateway.config.tags.tag_spec import point_of
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import Value, ValueType
+from gateway.kit.simulate.screen import print_line
+from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 
 TICK_S: Final = 0.2

@@ -9,9 +9,9 @@ from typing import Any, TypeAlias
 
 from drivers.logix.wire.templates import Member, Template
 from drivers.logix.wire.types import BOOL, BY_CODE, DWORD, Atomic
-from gateway.core.float32 import shortest_singles
+from gateway.core.encoding.float32 import shortest_singles
+from gateway.core.encoding.text_codec import decode_text
 from gateway.core.point import Value
-from gateway.core.text_codec import decode_text
 
 Decode: TypeAlias = Callable[[bytes, int], Value]
 """Decodes the value at an offset. The caller has checked the size of the data."""

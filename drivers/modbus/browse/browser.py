@@ -17,18 +17,15 @@ from drivers.modbus.browse.interpretations import (
     is_plausible,
 )
 from drivers.modbus.browse.ranges import Block, Cause, Failure, RangeReader, read_result
-from drivers.modbus.driver import ModbusDriver
 from drivers.modbus.link import SERIAL_FRAMING, ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
-from drivers.modbus.requests import Reply
-from drivers.modbus.scan_parts import device_model, tag_model
+from drivers.modbus.polling.driver import ModbusDriver
+from drivers.modbus.polling.requests import Reply
+from drivers.modbus.polling.scan_parts import device_model, tag_model
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import Lost
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
-from gateway.client.browse_grid import Evidence, without_overlaps
-from gateway.client.browsing import raise_first
-from gateway.client.link_keys import open_tls
 from gateway.core.browse import (
     BrowsePage,
     BrowseParameter,
@@ -40,6 +37,9 @@ from gateway.core.browse import (
 )
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.quality import GOOD
+from gateway.kit.browse_grid import Evidence, without_overlaps
+from gateway.kit.browsing import raise_first
+from gateway.kit.link_keys import open_tls
 
 COUNT_MAX: Final = 10_000
 _DISCONNECTS: Final = Failure(

@@ -10,11 +10,11 @@ from drivers.modbus.decode import Decoder, compile_block
 from drivers.modbus.field import ORDERS
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.pdu import Table
-from gateway.client.browse_grid import Evidence
 from gateway.core.browse import Candidate, Column
-from gateway.core.float32 import shortest_singles
+from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.point import Value
 from gateway.core.quality import Quality
+from gateway.kit.browse_grid import Evidence
 
 TEXT_REGISTERS_MAX: Final = 16
 _TEXT: Final = re.compile(rb"([ -~]{2,})\0*")  # printable characters and their padding

@@ -6,7 +6,7 @@ import enum
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, TypeAlias
 
-from drivers.modbus.requests import Reply
+from drivers.modbus.polling.requests import Reply
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import ExceptionResponse, Lost, Mismatched, Response, TimedOut
 from gateway.core.clock import Clock

@@ -9,7 +9,7 @@ from drivers.modbus.browse.browser import ModbusBrowser
 from drivers.modbus.sunspec.definitions import load_definitions
 from drivers.modbus.sunspec.discovery import CONTROLS, discover
 from drivers.modbus.wire.pdu import Table
-from gateway.aio.blocking_call import BlockingCall
+from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.config.draft import Draft
 from gateway.core.browse import Browser
 from gateway.core.map_discovery import MapDiscovery

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from drivers.kinds import DRIVER_LIBRARIES
-from gateway.config.installing import missing_library_message
+from gateway.config.plugins.installing import missing_library_message
 from gateway.core.errors import ConfigError
 
 _PACKAGE: Final = "sunspec2"

@@ -12,7 +12,7 @@ from drivers.modbus.sunspec.names import model_names, slug, tag_name
 from drivers.modbus.sunspec.tags import is_percent_power_factor, is_sent_as_ratio, is_supported, tag_keys
 from drivers.modbus.wire.pdu import READ_REGISTERS_MAX
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark, format_comment
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError
 
 COMMON: Final = 1

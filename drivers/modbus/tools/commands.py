@@ -16,7 +16,7 @@ _TRANSPORTS: Final = ("tcp", "tls", "udp", "rtu", "ascii", "rtu_over_tcp", "asci
 
 
 def _read_line(text: str) -> Any:
-    from gateway.config.lines import serial_line
+    from gateway.config.keys.lines import serial_line
 
     return serial_line(text)
 

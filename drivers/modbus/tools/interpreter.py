@@ -9,8 +9,8 @@ from typing import Final
 
 from drivers.modbus.tools.simulator.faults import Faults, parse
 from drivers.modbus.tools.simulator.units import Units
-from gateway.client.simulate.typed_values import read_value
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
+from gateway.kit.simulate.typed_values import read_value
 
 HELP: Final = "fault RULE · clear [NUMBER] · faults · set DEVICE/TAG VALUE · release DEVICE/TAG · quit"
 

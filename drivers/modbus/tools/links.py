@@ -10,9 +10,9 @@ import msgspec
 from drivers.modbus.link import SERIAL, ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
 from gateway.aio.clock import SystemClock
-from gateway.client.link_keys import open_tls
-from gateway.client.probe.links import link_of_config, link_of_options
 from gateway.core.errors import LinkError
+from gateway.kit.link_keys import open_tls
+from gateway.kit.probe.links import link_of_config, link_of_options
 
 
 class ToolLink(msgspec.Struct, frozen=True):

@@ -17,7 +17,7 @@ from drivers.modbus.tools.simulator.faults import Faults
 from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.aio.clock import SystemClock
-from gateway.client.plant import Noise, Plant
+from gateway.kit.simulate.plant import Noise, Plant
 
 BITS_PER_TABLE: Final = 32
 # Unused addresses below these limits read as 0, as they do in the gaps of many real devices.

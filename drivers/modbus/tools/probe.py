@@ -22,10 +22,10 @@ from drivers.modbus.tools.probe_request import (
 from drivers.modbus.tools.records import exchange_record, value_records
 from drivers.modbus.wire.client import Broadcast, Response
 from drivers.modbus.wire.describe import describe_request
-from gateway.aio.loop import run as run_loop
-from gateway.client.probe.links import confirm_request
+from gateway.aio.host.loop import run as run_loop
 from gateway.core.errors import LinkError
 from gateway.core.point import Value
+from gateway.kit.probe.links import confirm_request
 from gateway.terminal.console import Console
 from gateway.terminal.json_output import emit, is_json
 

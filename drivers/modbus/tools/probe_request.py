@@ -14,7 +14,7 @@ from drivers.modbus.encode import encode
 from drivers.modbus.field import DataType, Family, Field
 from drivers.modbus.wire import pdu as p
 from drivers.modbus.wire.pdu import FunctionCode
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
 from gateway.core.errors import LocalProtocolError
 from gateway.core.point import Value
 

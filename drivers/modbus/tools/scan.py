@@ -23,7 +23,7 @@ from drivers.modbus.tools.survey.survey import Limits, SearchRange, Survey, Unit
 from drivers.modbus.wire.line import ADDRESS_MAX
 from drivers.modbus.wire.pdu import Table
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run as run_loop
+from gateway.aio.host.loop import run as run_loop
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.formatting import format_count
 from gateway.terminal.console import Console

@@ -15,13 +15,13 @@ from drivers.modbus.tools.simulation import Simulated, simulate
 from drivers.modbus.tools.simulator.faults import MEANINGS, Fault, Kind, parse
 from drivers.modbus.tools.simulator.serve import ServeAddress
 from drivers.modbus.tools.sources import load_map, modbus_links
-from gateway.aio.loop import run as run_loop
+from gateway.aio.host.loop import run as run_loop
 from gateway.aio.tls import TlsFileError, TlsFiles, server_context
-from gateway.client.simulate.local_address import local_address
 from gateway.config.site import DeviceSpec, LinkSpec
 from gateway.config.values import HostPort
 from gateway.core.errors import ConfigError
 from gateway.core.serial_line import SerialLine
+from gateway.kit.simulate.local_address import local_address
 
 PORT: Final = 5020
 _LINE: Final = SerialLine(19_200, 8, "E", 1)

@@ -8,10 +8,10 @@ from drivers.modbus.link import ModbusLink
 from drivers.modbus.tools.simulator.faults import Faults
 from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.tools.simulator.units import make_units
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulate.stations import address_of
 from gateway.config.site import LinkSpec
-from gateway.core.scale import Scale
+from gateway.core.values.scale import Scale
+from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stations import address_of
 
 
 async def simulate_site(plant: SimulatedSite) -> None:

@@ -15,11 +15,11 @@ from drivers.modbus.tools.simulator.faults import Fault, Faults
 from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.tools.simulator.units import Units, make_units
 from gateway.aio.environment import current_environment
-from gateway.aio.process import on_stop_signal
-from gateway.aio.waiting import wait_at_most
-from gateway.client.simulate.screen import print_line, show
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.site import DeviceSpec
 from gateway.core.errors import GatewayError, LinkError
+from gateway.kit.simulate.screen import print_line, show
 from gateway.terminal.console import Console
 
 STEP_NS: Final = 100_000_000  # values change at this interval, so that values read together are consistent

@@ -6,14 +6,14 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from gateway.config.bounded_read import read_bounded
 from gateway.config.files import MAIN_FILE, main_file
 from gateway.config.load import load
-from gateway.config.maps import SITE_MAPS_DIRECTORY, Maps, installed_maps
-from gateway.config.reader import read
-from gateway.config.scalars import choice
+from gateway.config.mapfiles.maps import SITE_MAPS_DIRECTORY, Maps, installed_maps
+from gateway.config.parsing.bounded_read import read_bounded
+from gateway.config.parsing.reader import read
+from gateway.config.parsing.scalars import choice
+from gateway.config.parsing.tree import Mapping
 from gateway.config.site import DeviceSpec, LinkSpec, Site
-from gateway.config.tree import Mapping
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 

@@ -57,10 +57,10 @@ def probe(
     """
     from drivers.mqtt.models import MqttLink
     from drivers.mqtt.tools import probe_actions as actions
-    from gateway.aio.loop import run
-    from gateway.client.mqtt.link import link_problems
-    from gateway.client.mqtt.wire.topics import topic_filter_error, topic_name_error
-    from gateway.client.probe.links import confirm_request, link_of_config, link_of_options
+    from gateway.aio.host.loop import run
+    from gateway.kit.mqtt.link import link_problems
+    from gateway.kit.mqtt.wire.topics import topic_filter_error, topic_name_error
+    from gateway.kit.probe.links import confirm_request, link_of_config, link_of_options
 
     given = [key for key, value in keys.items() if value is not None]
     if "url" not in given and (given or len(arguments) < 3):

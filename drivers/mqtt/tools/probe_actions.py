@@ -11,15 +11,15 @@ from typing import Final
 from drivers.mqtt.models import MqttLink
 from drivers.mqtt.observed_topics import ObservedField, ObservedTopics, payload_text
 from gateway.aio.clock import SystemClock
-from gateway.aio.process import on_stop_signal
-from gateway.aio.waiting import wait_at_most
-from gateway.client.messages.payloads import PayloadError
-from gateway.client.mqtt.listen import listen
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.probe.links import format_value
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.errors import LinkError
 from gateway.core.formatting import rfc3339, truncate
 from gateway.core.quality import describe
+from gateway.kit.messages.payloads import PayloadError
+from gateway.kit.mqtt.listen import listen
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.probe.links import format_value
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo, table
 

@@ -9,14 +9,14 @@ from typing import Any, Final
 from drivers.mqtt.gateway_payload import GATEWAY
 from drivers.mqtt.link_plan import DevicePlan, Feed, Target
 from drivers.mqtt.observed_topics import guess_content
-from gateway.client.messages.fields import compile_tag
-from gateway.client.messages.listing import leaves
-from gateway.client.messages.paths import parse_path
-from gateway.client.messages.payloads import PayloadError, encode_payload
-from gateway.client.messages.simulated_fields import SimulatedFields
-from gateway.client.messages.templates import build_message, field_value, sample_message, sample_record
-from gateway.client.messages.values import Flagged
 from gateway.core.point import Value
+from gateway.kit.messages.fields import compile_tag
+from gateway.kit.messages.listing import leaves
+from gateway.kit.messages.paths import parse_path
+from gateway.kit.messages.payloads import PayloadError, encode_payload
+from gateway.kit.messages.simulated_fields import SimulatedFields
+from gateway.kit.messages.templates import build_message, field_value, sample_message, sample_record
+from gateway.kit.messages.values import Flagged
 
 _NUMBER: Final = re.compile(r"-?\d+(?:\.\d+)?(?:e[-+]?\d+)?")
 

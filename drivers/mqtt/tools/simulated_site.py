@@ -16,26 +16,26 @@ from drivers.mqtt.models import MqttLink
 from drivers.mqtt.tools.simulated_device import SimulatedDevice
 from drivers.mqtt.wildcards import fill_wildcards
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run as run_loop
-from gateway.aio.process import on_stop_signal
-from gateway.aio.stdin_lines import on_lines
-from gateway.aio.waiting import wait_at_most
-from gateway.client.mqtt.listen import listen
-from gateway.client.mqtt.subscriber import Delivery, Subscriber
-from gateway.client.mqtt.wire.topics import has_wildcard
-from gateway.client.simulate.local_address import local_address
-from gateway.client.simulate.mqtt_broker import local_broker
-from gateway.client.simulate.screen import print_line
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulate.stations import HELP
-from gateway.client.simulate.typed_values import read_value_for
+from gateway.aio.host.loop import run as run_loop
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.host.stdin_lines import on_lines
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.load import load
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
 from gateway.core.formatting import format_count
 from gateway.core.point import Value
+from gateway.kit.mqtt.listen import listen
+from gateway.kit.mqtt.subscriber import Delivery, Subscriber
+from gateway.kit.mqtt.wire.topics import has_wildcard
+from gateway.kit.simulate.local_address import local_address
+from gateway.kit.simulate.mqtt_broker import local_broker
+from gateway.kit.simulate.screen import print_line
+from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stations import HELP
+from gateway.kit.simulate.typed_values import read_value_for
 from gateway.pipeline.plan.kinds import kinds
 
 _DEVICES_PER_PATTERN: Final = 3

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 from pydantic import PlainValidator, WithJsonSchema
 
 from drivers.opcua.wire.values import Identifier
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import fault
 
 EXPECTED: Final = "nsu=URI;s=NAME, ns=2;i=1234, i=2258, or a path such as /Press/Temperature"

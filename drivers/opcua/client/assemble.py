@@ -10,9 +10,6 @@ import msgspec
 
 from drivers.opcua.client.findings import Findings
 from drivers.opcua.client.link import OpcUaDevice, OpcUaLink, OpcUaTag
-from gateway.client.device_health import DeviceHealth
-from gateway.client.event_batcher import EventBatcher
-from gateway.client.link_keys import limits_of
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.alarms import link_source
 from gateway.core.clock import Clock
@@ -20,7 +17,10 @@ from gateway.core.errors import Problem
 from gateway.core.formatting import format_count
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-from gateway.pipeline.flow.report import deadband_of
+from gateway.kit.device_health import DeviceHealth
+from gateway.kit.event_batcher import EventBatcher
+from gateway.kit.link_keys import limits_of
+from gateway.pipeline.flow.reporting.report import deadband_of
 
 if TYPE_CHECKING:  # the driver module imports asyncua, which may not be installed
     from drivers.opcua.client.driver import OpcUaClient
@@ -68,8 +68,8 @@ class LinkParts(msgspec.Struct, frozen=True):
     def make_driver(self, *, sink: Sink, clock: Clock) -> OpcUaClient:
         """Create the client. Implements `CompiledLink.make_driver`."""
         from drivers.opcua.client.driver import OpcUaClient
+        from drivers.opcua.client.finding.tag_finder import TagFinder
         from drivers.opcua.client.items import Device, Item
-        from drivers.opcua.client.tag_finder import TagFinder
 
         model = self.link.model
         assert isinstance(model, OpcUaLink)

@@ -12,34 +12,34 @@ from typing import Any, Final, NamedTuple
 
 from asyncua import ua
 
-from drivers.opcua.certificates import FOLDER
 from drivers.opcua.client.address import NodeAddress, parse_address
 from drivers.opcua.client.connecting import open_session
+from drivers.opcua.client.datatypes.type_finder import TypeFinder
+from drivers.opcua.client.datatypes.values import node_text, to_tag_value
 from drivers.opcua.client.driver import OpcUaClient
-from drivers.opcua.client.folders import Child, Folder
-from drivers.opcua.client.left_session import LeftSession
-from drivers.opcua.client.link import OpcUaDevice, OpcUaLink, OpcUaTag
-from drivers.opcua.client.node_source import UnknownNodeError
-from drivers.opcua.client.nodes import NodeFinder
-from drivers.opcua.client.session import ServerSession, describe_error
-from drivers.opcua.client.trust import ServerTrust
-from drivers.opcua.client.type_finder import TypeFinder
-from drivers.opcua.client.values import node_text, to_tag_value
-from drivers.opcua.client.variable_keys import (
+from drivers.opcua.client.finding.folders import Child, Folder
+from drivers.opcua.client.finding.variable_keys import (
     address_text,
     name_of_path,
     new_tag_keys,
     read_details,
     with_abstract_types,
 )
+from drivers.opcua.client.left_session import LeftSession
+from drivers.opcua.client.link import OpcUaDevice, OpcUaLink, OpcUaTag
+from drivers.opcua.client.node_source import UnknownNodeError
+from drivers.opcua.client.nodes import NodeFinder
+from drivers.opcua.client.session import ServerSession, describe_error
+from drivers.opcua.client.trust import ServerTrust
 from drivers.opcua.client.variables import NODES_MAX, PROPERTY_TYPE, TAG_PROPERTIES, Variable, children
+from drivers.opcua.security.certificates import FOLDER
 from drivers.opcua.wire.standard_ids import OBJECTS
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import DataValue, NodeId
-from gateway.client.browsing import select
 from gateway.core.browse import BrowsePage, BrowseQuery, BrowseTarget, Candidate, Node
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import ValueType
+from gateway.kit.browsing import select
 
 LOAD_WAIT_S: Final = 1.0  # how long a page waits for a folder before it shows what has arrived
 FOLDERS_MAX: Final = 200  # cached folders; together they also hold at most `NODES_MAX` children

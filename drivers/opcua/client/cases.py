@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from typing import Final
 
 from drivers.opcua.client.assemble import LinkParts
-from drivers.opcua.client.encodable import to_variant
+from drivers.opcua.client.datatypes.encodable import to_variant
 from drivers.opcua.client.explain import read_steps
 from drivers.opcua.client.link import OpcUaTag
 from drivers.opcua.wire.binary import CODEC_ERRORS, read_data_value, write_data_value
 from drivers.opcua.wire.values import DataValue
-from gateway.config.maps import RawData, Reading
+from gateway.config.mapfiles.maps import RawData, Reading
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 

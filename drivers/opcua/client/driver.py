@@ -13,12 +13,13 @@ from urllib.parse import urlsplit
 import msgspec
 from asyncua import ua
 
-from drivers.opcua.certificate_alarm import CHECK_INTERVAL_NS, CertificateAlarm
-from drivers.opcua.certificates import FOLDER
+from drivers.opcua.client.backfill.gap import GapReader
+from drivers.opcua.client.backfill.unread_history import COMMIT_TIMEOUT_S, UnreadHistory
 from drivers.opcua.client.calling import MethodCaller
 from drivers.opcua.client.connecting import connect_timeout_s, open_session, try_address
+from drivers.opcua.client.datatypes.type_finder import TypeFinder
+from drivers.opcua.client.finding.tag_finder import TagFinder
 from drivers.opcua.client.findings import Findings
-from drivers.opcua.client.gap import GapReader
 from drivers.opcua.client.intake import Intake
 from drivers.opcua.client.items import Device, Item
 from drivers.opcua.client.left_session import LeftSession
@@ -31,31 +32,30 @@ from drivers.opcua.client.revisions import Revisions
 from drivers.opcua.client.server_expiry import ServerExpiry
 from drivers.opcua.client.session import CONNECTION_ERRORS, ServerSession, describe_error
 from drivers.opcua.client.standby import StandbyCheck
-from drivers.opcua.client.tag_finder import TagFinder
 from drivers.opcua.client.trust import ServerTrust
-from drivers.opcua.client.type_finder import TypeFinder
-from drivers.opcua.client.unread_history import COMMIT_TIMEOUT_S, UnreadHistory
 from drivers.opcua.client.writing import Writer
 from drivers.opcua.describe import describe_message
+from drivers.opcua.security.certificate_alarm import CHECK_INTERVAL_NS, CertificateAlarm
+from drivers.opcua.security.certificates import FOLDER
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue
-from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
-from gateway.client.connection import ClientConnection
-from gateway.client.link_keys import backoff_of
-from gateway.client.polling import Polling, Reading
-from gateway.client.read_back import ReadBack
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.driver import DiscoveredTagsCallback, LinkReport, LinkState, PastValues
+from gateway.core.encoding.float32 import as_singles, shortest_singles
 from gateway.core.errors import LinkError
-from gateway.core.float32 import as_singles, shortest_singles
 from gateway.core.frames import FrameDirection, FrameLog
-from gateway.core.late_inhibition import is_withdrawn
+from gateway.core.health.wire_counts import WireCounts
+from gateway.core.pair.late_inhibition import is_withdrawn
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
-from gateway.core.wire_counts import WireCounts
+from gateway.kit.connection import ClientConnection
+from gateway.kit.link_keys import backoff_of
+from gateway.kit.polling import Polling, Reading
+from gateway.kit.writes.commands import CommandExecutor, DeviceCommands, command_bounds
+from gateway.kit.writes.read_back import ReadBack
 
 COMMANDS, SELECTIONS = command_bounds("opcua_client", "servers")
 

@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from drivers.opcua.client.assemble import LinkParts
+from drivers.opcua.client.datatypes.values import time_text, to_tag_value
 from drivers.opcua.client.items import event_to_tag_value
 from drivers.opcua.client.link import OpcUaTag
-from drivers.opcua.client.values import time_text, to_tag_value
 from drivers.opcua.wire.binary import CODEC_ERRORS, read_data_value, write_data_value
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue
-from gateway.client.link_keys import limits_of
 from gateway.core.driver import CompiledLink, LinkDriver
 from gateway.core.explain_steps import Read, Step, StepValue
 from gateway.core.limit import apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import GOOD
+from gateway.kit.link_keys import limits_of
 
 if TYPE_CHECKING:  # the driver module imports asyncua
     from drivers.opcua.client.driver import OpcUaClient

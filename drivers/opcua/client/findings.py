@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from drivers.opcua.client.custom_types import StructureType
+from drivers.opcua.client.datatypes.custom_types import StructureType
 from drivers.opcua.wire.values import NodeId
 
 

@@ -10,12 +10,11 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from drivers.opcua.client.datatypes.values import OVERFLOW_BITS, Types
 from drivers.opcua.client.items import Device, Item, is_unreadable
 from drivers.opcua.client.span import Mark, mark_of, values_after
-from drivers.opcua.client.values import OVERFLOW_BITS, Types
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
-from gateway.client.device_clock import report_clock
 from gateway.core import quality as q
 from gateway.core.batch import Cause
 from gateway.core.clock import Clock
@@ -23,6 +22,7 @@ from gateway.core.formatting import format_count
 from gateway.core.point import Value
 from gateway.core.ports import Receipt, Sink
 from gateway.core.quality import Quality
+from gateway.kit.device_clock import report_clock
 
 RECEIPTS_MAX: Final = 1000  # receipts kept for batches that are not on disk yet
 WARN_NS: Final = 600_000_000_000  # how long the status shows that values were lost

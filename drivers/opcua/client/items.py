@@ -8,17 +8,17 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from drivers.opcua.client.address import NodeAddress
-from drivers.opcua.client.custom_types import StructureField
+from drivers.opcua.client.datatypes.custom_types import StructureField
+from drivers.opcua.client.datatypes.values import TagValue, Types, event_value, to_tag_value
 from drivers.opcua.client.span import Mark, Span, mark_at, mark_of, values_after
 from drivers.opcua.client.tag_keys import EventField, MethodArguments
-from drivers.opcua.client.values import TagValue, Types, event_value, to_tag_value
 from drivers.opcua.wire.status_codes import CODE_MASK, StatusCode
 from drivers.opcua.wire.values import DataValue, NodeId
-from gateway.client.device_health import DeviceHealth
-from gateway.client.event_batcher import EventBatcher
 from gateway.core.batch import Cause
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import Quality
+from gateway.kit.device_health import DeviceHealth
+from gateway.kit.event_batcher import EventBatcher
 
 EVENTS_SEEN_MAX: Final = 10_000  # event IDs remembered per tag
 NAMED_MAX: Final = 10  # maximum number of tags named in one message

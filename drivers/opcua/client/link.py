@@ -13,20 +13,20 @@ from drivers.opcua.client.address import AddressField, PathField, has_wildcard
 from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.tag_keys import ArgumentsField, EventFieldName, MethodArguments
 from drivers.opcua.server_link import PORT, PolicyName, SecurityName
-from gateway.config.certificate_keys import pair_problems
 from gateway.config.form_hints import SECURITY, FormHints
-from gateway.config.installing import missing_library
+from gateway.config.keys.certificate_keys import pair_problems
+from gateway.config.keys.publish import Patterns
+from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
-from gateway.config.publish import Patterns
-from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
+from gateway.config.plugins.installing import missing_library
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault
-from gateway.core.duty import Output
 from gateway.core.errors import Problem
 from gateway.core.outputs import ANY, part_of
+from gateway.core.pair.duty import Output
 from gateway.core.point import ValueType
 from gateway.core.point_kind import PointTraits
 

@@ -11,8 +11,8 @@ from asyncua import ua
 
 from drivers.opcua import structures
 from drivers.opcua.client.calling import MethodCaller
-from drivers.opcua.client.discovered_nodes import find_discovered
 from drivers.opcua.client.event_items import event_filter, request_condition_refresh
+from drivers.opcua.client.finding.discovered_nodes import find_discovered
 from drivers.opcua.client.handover import hand_over, has_moved_path
 from drivers.opcua.client.items import Item, is_unreadable
 from drivers.opcua.client.node_source import UnknownNodeError

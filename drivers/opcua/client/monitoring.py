@@ -14,6 +14,8 @@ from asyncua import ua
 
 from drivers.opcua import structures
 from drivers.opcua.client.calling import MethodCaller
+from drivers.opcua.client.datatypes.type_finder import TypeFinder
+from drivers.opcua.client.datatypes.values import OVERFLOW_BITS
 from drivers.opcua.client.event_items import convert_events, request_condition_refresh
 from drivers.opcua.client.intake import Intake
 from drivers.opcua.client.items import Item
@@ -21,8 +23,6 @@ from drivers.opcua.client.monitored_items import MonitoredItems
 from drivers.opcua.client.publishing import Publisher, SilentSubscriptionError
 from drivers.opcua.client.session import ServerSession
 from drivers.opcua.client.subscriptions import Subscription
-from drivers.opcua.client.type_finder import TypeFinder
-from drivers.opcua.client.values import OVERFLOW_BITS
 from drivers.opcua.client.written_reads import WrittenReads
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import DataValue

@@ -16,7 +16,7 @@ from drivers.opcua.client.subscriptions import (
     restore_interval,
 )
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Mapping
 from typing import Final
 
-from drivers.opcua.certificate_alarm import CODE, EXPIRY_WARNING_NS
+from drivers.opcua.security.certificate_alarm import CODE, EXPIRY_WARNING_NS
 from gateway.core.alarms import Fault, ReportedAlarms, link_source
 
 PART: Final = "server certificate"

@@ -20,9 +20,9 @@ from drivers.opcua.wire.binary import CODEC_ERRORS
 from drivers.opcua.wire.standard_ids import HIERARCHICAL
 from drivers.opcua.wire.status_codes import BAD, StatusCode, name_of
 from drivers.opcua.wire.values import DataValue, NodeId
-from gateway.aio.backports import wait_for
-from gateway.aio.ordered_parsing import OrderedParser
-from gateway.aio.pump import explain
+from gateway.aio.host.backports import wait_for
+from gateway.aio.tasks.ordered_parsing import OrderedParser
+from gateway.aio.transport.pump import explain
 from gateway.core import quality as q
 from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.core.frames import FrameDirection

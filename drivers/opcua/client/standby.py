@@ -7,7 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from gateway.core.backoff import BasicBackoff
+from gateway.core.timing.backoff import BasicBackoff
 
 # first delay after a failure; it doubles, because failed logins can lock an account
 FIRST_RETRY_S: Final = 60.0

@@ -19,9 +19,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key
 
-from drivers.opcua.certificates import CertificateFolder, Identity, application_uris, leaf_certificate
 from drivers.opcua.client.link import DEPRECATED_POLICIES, OpcUaLink
-from drivers.opcua.security_policies import KEY_BITS
+from drivers.opcua.security.certificates import (
+    CertificateFolder,
+    Identity,
+    application_uris,
+    leaf_certificate,
+)
+from drivers.opcua.security.security_policies import KEY_BITS
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.clock import Clock

@@ -6,11 +6,11 @@ from typing import Any, Final
 
 from asyncua import ua
 
-from drivers.opcua.client.encodable import to_variant
-from drivers.opcua.client.library_values import library_variant
+from drivers.opcua.client.datatypes.encodable import to_variant
+from drivers.opcua.client.datatypes.library_values import library_variant
+from drivers.opcua.client.datatypes.type_finder import NodeType, TypeFinder
 from drivers.opcua.client.outcomes import check_status, send
 from drivers.opcua.client.session import ServerSession, library_id
-from drivers.opcua.client.type_finder import NodeType, TypeFinder
 from drivers.opcua.wire.status_codes import BAD, CODE_MASK
 from drivers.opcua.wire.values import NodeId
 from gateway.core.point import Value

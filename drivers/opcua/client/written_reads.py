@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 from drivers.opcua.client.items import Item
 from drivers.opcua.client.monitored_items import INTERVAL_MIN_NS
 from drivers.opcua.wire.values import DataValue
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 
 _Samples: TypeAlias = Sequence[tuple[Item, DataValue]]
 

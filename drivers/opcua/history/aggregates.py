@@ -11,11 +11,11 @@ from typing import Final, NamedTuple, Self, TypeAlias
 
 from drivers.opcua.wire.status_codes import BAD, StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
+from gateway.core.aggregates.time_functions import Function
+from gateway.core.aggregates.wide_sum import WideSum
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Point
 from gateway.core.samples import Sample
-from gateway.core.time_functions import Function
-from gateway.core.wide_sum import WideSum
 from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.journal.span_summary import Summary, is_usable, to_number
 

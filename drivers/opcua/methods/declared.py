@@ -15,11 +15,17 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, Variant
 from gateway.core.command import Assignment
 from gateway.core.errors import Problem
-from gateway.core.layout_index import LayoutIndex
+from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Point, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
-from gateway.pipeline.translate.expression import KIND_OF, Expression, ExpressionError, Kind, compile_text
+from gateway.pipeline.translate.expressions.expression import (
+    KIND_OF,
+    Expression,
+    ExpressionError,
+    Kind,
+    compile_text,
+)
 
 _TYPES: Final[Mapping[str, BuiltInType]] = {
     "bool": BuiltInType.BOOLEAN,

@@ -10,7 +10,7 @@ import msgspec
 from drivers.opcua import structures
 from drivers.opcua.subscriptions.limits import Limits
 from drivers.opcua.wire.values import BuiltInType, LocalizedText, Variant
-from gateway.core.duty import Duty, OutputGate
+from gateway.core.pair.duty import Duty, OutputGate
 
 STANDARD_URI: Final = "http://opcfoundation.org/UA/"
 PRODUCT_URI: Final = "urn:edge-gateway"

@@ -26,7 +26,7 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.tasks import Launch
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
-from gateway.pipeline.flow.schedule import GRID_NS
+from gateway.pipeline.flow.scans.schedule import GRID_NS
 
 SCANS_NS: Final = 10_000_000  # time allowed for scans that start at the same instant
 ACKNOWLEDGEMENTS_MAX: Final = 10_000

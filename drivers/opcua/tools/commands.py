@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from gateway.client.simulate.command import station_command
 from gateway.core.errors import GatewayError
+from gateway.kit.simulate.command import station_command
 from gateway.terminal.control_options import Command, state_option
 from gateway.terminal.json_output import emit, is_json, json_option
 from gateway.terminal.options import DURATION
@@ -21,7 +21,7 @@ from gateway.terminal.text import echo
 if TYPE_CHECKING:
     from cryptography import x509
 
-    from gateway.client.simulate.stations import Simulator
+    from gateway.kit.simulate.stations import Simulator
 
 SUBFOLDERS: Final = ("own", "trusted", "issuers", "rejected")
 
@@ -99,7 +99,7 @@ def renew(is_sure: bool, **where: Any) -> None:  # noqa: FBT001 - click
 
     Every client must then trust the new certificate.
     """
-    from drivers.opcua.certificates import CertificateFolder
+    from drivers.opcua.security.certificates import CertificateFolder
 
     folder = _folder(**where)
     if not is_sure:
@@ -120,7 +120,7 @@ def _folder(**options: Any) -> Path:
 
 def _folders(*, folder: Path | None, link: str | None, state: Path | None) -> list[Path]:
     """Return the certificate folders that the options select. Raises `GatewayError` if there are none."""
-    from drivers.opcua.certificates import FOLDER
+    from drivers.opcua.security.certificates import FOLDER
     from gateway.terminal.http_client import default_state_dir
 
     if folder is not None:
@@ -138,7 +138,7 @@ def _folders(*, folder: Path | None, link: str | None, state: Path | None) -> li
 
 
 def _certificates(folder: Path) -> Iterator[tuple[Path, x509.Certificate]]:
-    from drivers.opcua.certificates import read_certificates
+    from drivers.opcua.security.certificates import read_certificates
 
     return read_certificates(
         folder, lambda file, reason: echo(f"{file} is not a valid certificate: {reason}", err=True)
@@ -146,7 +146,7 @@ def _certificates(folder: Path) -> Iterator[tuple[Path, x509.Certificate]]:
 
 
 def _uri(certificate: x509.Certificate) -> str:
-    from drivers.opcua.certificates import application_uris
+    from drivers.opcua.security.certificates import application_uris
 
     return " ".join(application_uris(certificate)[:1])
 
@@ -231,7 +231,7 @@ def probe(
     from drivers.opcua.one_shot_client import Login
     from drivers.opcua.tools.probe import ACTIONS, MODES, Options
     from drivers.opcua.tools.probe import probe as ask
-    from gateway.aio.loop import run as run_loop
+    from gateway.aio.host.loop import run as run_loop
 
     url, action, *nodes = (*arguments, "", "")[: max(2, len(arguments))]
     needed = {"read": 1, "subscribe": 1, "write": 2, "call": 2}.get(action, 0)

@@ -13,11 +13,9 @@ from typing import Any, Final
 
 import click
 
-from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client.address import path_text
-from drivers.opcua.client.path_glob import PathGlob
-from drivers.opcua.client.type_finder import BROWSE_NAME
-from drivers.opcua.client.variable_keys import (
+from drivers.opcua.client.datatypes.type_finder import BROWSE_NAME
+from drivers.opcua.client.finding.variable_keys import (
     VariableDetails,
     address_text,
     name_of_path,
@@ -25,17 +23,19 @@ from drivers.opcua.client.variable_keys import (
     read_details,
     with_abstract_types,
 )
+from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.variables import Browsed, Variable, browse_all
 from drivers.opcua.one_shot_client import Login, OneShotClient, choose_security, endpoints
+from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.tools.machines import Machine, find_machines
 from drivers.opcua.tools.probe_session import APPLICATION_URI, probe_session
 from drivers.opcua.tools.probed_nodes import ProbedNodes
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import NodeId, QualifiedName
 from gateway.aio.clock import SystemClock
-from gateway.config.discovered_tags import free_name
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
+from gateway.config.resolve.discovered_tags import free_name
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.core.plugin import ImportFormat
 
@@ -64,7 +64,7 @@ def read_server(
     Raises `ConfigError` if the server cannot be browsed.
     """
     from drivers.opcua.tools.commands import expand_url
-    from gateway.aio.loop import run
+    from gateway.aio.host.loop import run
     from gateway.terminal.password import prompt_password
 
     try:

@@ -11,9 +11,9 @@ from typing import Any, Final, NamedTuple
 import click
 
 from drivers.opcua import structures
-from drivers.opcua.client.custom_types import StructureType
-from drivers.opcua.client.encodable import to_variant
-from drivers.opcua.client.type_finder import TypeFinder
+from drivers.opcua.client.datatypes.custom_types import StructureType
+from drivers.opcua.client.datatypes.encodable import to_variant
+from drivers.opcua.client.datatypes.type_finder import TypeFinder
 from drivers.opcua.describe import format_value
 from drivers.opcua.one_shot_client import OneShotClient, ServerStatusError
 from drivers.opcua.tools.probed_nodes import VALUE, ProbedNodes, lookup_structure_types, value_record
@@ -21,9 +21,9 @@ from drivers.opcua.tools.probed_nodes import format_value as shown
 from drivers.opcua.tools.value_parsing import parse_variant
 from drivers.opcua.wire.status_codes import StatusCode, name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, QualifiedName, Variant
-from gateway.client.probe.links import confirm_request
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import format_count
+from gateway.kit.probe.links import confirm_request
 from gateway.terminal.json_output import emit
 
 HAS_PROPERTY: Final = NodeId(0, 46)

@@ -11,13 +11,13 @@ from typing import Any, Final, NamedTuple
 import click
 
 from drivers.opcua import structures
-from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client.address import parse_address
+from drivers.opcua.client.datatypes.values import node_text
 from drivers.opcua.client.node_source import UnknownNodeError
 from drivers.opcua.client.nodes import NodeFinder
-from drivers.opcua.client.values import node_text
 from drivers.opcua.describe import format_value
 from drivers.opcua.one_shot_client import Login, OneShotClient, choose_security, endpoints
+from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.tools.method_call import call
 from drivers.opcua.tools.probe_session import APPLICATION_URI, probe_session
 from drivers.opcua.tools.probed_nodes import (
@@ -34,8 +34,8 @@ from drivers.opcua.wire.standard_ids import OBJECTS, SERVER
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import DataValue, NodeId, Variant
 from gateway.aio.clock import SystemClock
-from gateway.client.probe.links import confirm_request
 from gateway.core.errors import GatewayError
+from gateway.kit.probe.links import confirm_request
 from gateway.terminal.json_output import emit
 
 ACTIONS: Final = ("endpoints", "browse", "read", "write", "subscribe", "call")

@@ -9,35 +9,35 @@ from typing import Final
 
 import msgspec
 
-from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client.link import OpcUaDevice, OpcUaTag
-from drivers.opcua.endpoints import EndpointSettings
-from drivers.opcua.host_names import local_host_names
 from drivers.opcua.nodes.point_nodes import PointNodes
 from drivers.opcua.nodes.served_points import ExposedColumns, ServedPoints
 from drivers.opcua.nodes.server_object import PRODUCT_URI
 from drivers.opcua.point_services import PointServices
 from drivers.opcua.quality import built_in_type
-from drivers.opcua.security_policies import POLICIES
+from drivers.opcua.security.certificates import CertificateFolder
+from drivers.opcua.security.endpoints import EndpointSettings
+from drivers.opcua.security.host_names import local_host_names
+from drivers.opcua.security.security_policies import POLICIES
 from drivers.opcua.server import OpcUaServer
 from drivers.opcua.tools.simulated_nodes import SimulatedNodes
 from drivers.opcua.wire.security import SecurityMode
-from gateway.aio.listener import Limits, Listener
+from gateway.aio.server.listener import Limits, Listener
 from gateway.api.users.store import Role, normalise_name
-from gateway.client.simulate.simulated_server import SimulatedValues
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulate.stations import serve_stations
-from gateway.client.simulated_values import (
+from gateway.config.site import DeviceSpec, LinkSpec, Site
+from gateway.config.values import HostPort
+from gateway.core.clock import Clock
+from gateway.core.point import Layout, Point, ValueType
+from gateway.kit.simulate.simulated_server import SimulatedValues
+from gateway.kit.simulate.simulated_values import (
     ValueGenerator,
     ValueLimits,
     ValueShape,
     generator_for,
     integer_limits,
 )
-from gateway.config.site import DeviceSpec, LinkSpec, Site
-from gateway.config.values import HostPort
-from gateway.core.clock import Clock
-from gateway.core.point import Layout, Point, ValueType
+from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stations import serve_stations
 
 FOLDER: Final = Path("opcua-simulator")
 """Folder for the servers' certificates.

@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from drivers.opcua.client.encodable import encodable
+from drivers.opcua.client.datatypes.encodable import encodable
 from drivers.opcua.wire.values import BuiltInType, LocalizedText, Variant
 
 # integer types, in signed/unsigned pairs of doubling width

@@ -19,7 +19,7 @@ from firmware_bridge.mcuboot import Image
 from firmware_bridge.update import can_roll_back, read_rollback_warning
 from firmware_bridge.update_runner import run_update
 from gateway.aio.clock import SystemClock
-from gateway.config.bounded_read import read_bounded
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.errors import GatewayError
 from gateway.terminal.json_output import emit, emit_each
 from gateway.terminal.text import table

@@ -10,10 +10,10 @@ import msgspec
 
 from firmware_bridge.agent_client import AgentClient, BoardEvent, Control
 from firmware_bridge.timing import worst_cases
-from gateway.client.simulate.typed_values import read_value
-from gateway.config.bounded_read import read_bounded
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.config.values import duration_ns
 from gateway.core.errors import GatewayError
+from gateway.kit.simulate.typed_values import read_value
 from gateway.terminal.json_output import emit, emit_each, fields_of
 from gateway.terminal.text import table
 

@@ -54,7 +54,7 @@ def probe(arguments: tuple[str, ...], *, is_sure: bool, **wire: Any) -> None:
     from drivers.rtos.config import RtosLink
     from drivers.rtos.key import read_key
     from drivers.rtos.tools.probe import ACTIONS, IMAGE_ACTIONS, RESTARTS, firmware_keys_of, run
-    from gateway.client.probe.links import link_of_config, link_of_options
+    from gateway.kit.probe.links import link_of_config, link_of_options
 
     keys = None
     if all(value is None for value in wire.values()):
@@ -113,7 +113,7 @@ def simulate(
     from drivers.rtos.key import read_key
     from drivers.rtos.tools.simulate import make_board
     from drivers.rtos.tools.simulate import simulate as run
-    from gateway.aio.loop import run as run_loop
+    from gateway.aio.host.loop import run as run_loop
 
     try:
         key = None if key_file is None else read_key(str(key_file))

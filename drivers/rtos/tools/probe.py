@@ -19,13 +19,13 @@ from firmware_bridge.mcuboot import IMAGE_BYTES_MAX, Image, InvalidImageError, c
 from firmware_bridge.signature import check_signature
 from firmware_bridge.update import allow_changes, forbid_changes
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run as run_loop
-from gateway.aio.waiting import wait_at_most
-from gateway.client.probe.links import confirm_request
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.aio.host.loop import run as run_loop
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.load import load
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import size
+from gateway.kit.probe.links import confirm_request
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.json_output import emit, is_json
 from gateway.terminal.text import echo

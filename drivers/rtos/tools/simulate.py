@@ -13,15 +13,15 @@ from typing import Final
 from drivers.rtos.config import RtosLink
 from drivers.rtos.simulated_board import build_board
 from firmware_bridge.simulation.board import FAULTS, SimulatedBoard
-from gateway.aio.process import on_stop_signal
-from gateway.aio.stdin_lines import on_lines
-from gateway.aio.tcp import socket_address
-from gateway.aio.waiting import wait_at_most
-from gateway.client.simulate.screen import print_line
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.host.stdin_lines import on_lines
+from gateway.aio.tasks.waiting import wait_at_most
+from gateway.aio.transport.tcp import socket_address
 from gateway.config.load import load
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
 from gateway.config.values import HostPort
 from gateway.core.errors import ConfigError, LinkError
+from gateway.kit.simulate.screen import print_line
 from gateway.pipeline.plan.kinds import kinds
 
 TICK_S: Final = 0.1

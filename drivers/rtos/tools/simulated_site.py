@@ -9,9 +9,9 @@ from drivers.rtos.assemble import compile_link
 from drivers.rtos.config import RtosLink
 from drivers.rtos.simulated_board import build_board
 from drivers.rtos.tools.simulate import BoardPeer
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulate.stations import address_of
 from gateway.config.site import LinkSpec
+from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.simulate.stations import address_of
 
 
 async def simulate_site(plant: SimulatedSite) -> None:

@@ -17,13 +17,13 @@ from drivers.s7.client import NoModeResponseError, S7Client, connect
 from drivers.s7.errors import Cause, ControllerError
 from drivers.s7.models import S7Link, S7Tag
 from drivers.s7.variable import Area, Variable
-from gateway.aio.pump import explain
-from gateway.client.probe.links import confirm_request, link_of_config, link_of_options
+from gateway.aio.transport.pump import explain
 from gateway.config.faults import validate
-from gateway.config.tree import FilePosition
-from gateway.config.tree import Mapping as Tree
+from gateway.config.parsing.tree import FilePosition
+from gateway.config.parsing.tree import Mapping as Tree
 from gateway.core.errors import LinkError
 from gateway.core.point import Value, ValueType
+from gateway.kit.probe.links import confirm_request, link_of_config, link_of_options
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo, table
 

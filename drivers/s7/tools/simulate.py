@@ -16,15 +16,15 @@ from drivers.s7.link_plan import LinkPlan
 from drivers.s7.models import S7Link
 from drivers.s7.tools.controller import Controller
 from drivers.s7.variable import Variable
-from gateway.aio.process import on_stop_signal
-from gateway.aio.pump import explain
-from gateway.client.simulate.raw_values import raw_generator
-from gateway.client.simulate.screen import print_line
-from gateway.client.simulated_values import ValueLimits, ValueShape, integer_limits
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.transport.pump import explain
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import Point, Value, ValueType
-from gateway.core.raw_conversion import RawConversion
+from gateway.core.values.raw_conversion import RawConversion
+from gateway.kit.simulate.raw_values import raw_generator
+from gateway.kit.simulate.screen import print_line
+from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, integer_limits
 from gateway.pipeline.plan.kinds import kinds
 
 TICK_S: Final = 0.2

@@ -8,7 +8,7 @@ import contextlib
 from drivers.s7.assemble import LinkParts
 from drivers.s7.models import S7Link
 from drivers.s7.tools.simulate import SimulatedController
-from gateway.client.simulate.site import SimulatedSite
+from gateway.kit.simulate.site import SimulatedSite
 
 
 async def simulate_site(plant: SimulatedSite) -> None:

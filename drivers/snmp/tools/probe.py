@@ -15,9 +15,9 @@ from drivers.snmp.values import error_of, suggest_type
 from drivers.snmp.walking import Walk
 from drivers.snmp.wire.syntax import Failure, Raw
 from gateway.aio.clock import SystemClock
-from gateway.client.browsing import raise_first
-from gateway.client.probe.links import link_of_config, link_of_options
 from gateway.core.errors import LinkError
+from gateway.kit.browsing import raise_first
+from gateway.kit.probe.links import link_of_config, link_of_options
 from gateway.terminal.json_output import emit
 
 

@@ -16,19 +16,19 @@ from drivers.snmp.tools.agent import Agent
 from drivers.snmp.wire import ber, syntax
 from drivers.snmp.wire.ber import INTEGER, OCTETS
 from gateway.aio.clock import SystemClock
-from gateway.aio.process import on_stop_signal
-from gateway.aio.pump import explain
-from gateway.client.browsing import raise_first
-from gateway.client.simulate.local_address import local_address
-from gateway.client.simulate.screen import print_line
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.transport.pump import explain
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
-from gateway.core.scale import ScaleTable
+from gateway.core.values.scale import ScaleTable
+from gateway.kit.browsing import raise_first
+from gateway.kit.simulate.local_address import local_address
+from gateway.kit.simulate.screen import print_line
+from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 
 _TEXT: Final = ValueLimits(shape=ValueShape.TEXT, characters=32)

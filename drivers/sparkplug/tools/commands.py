@@ -35,10 +35,10 @@ def probe(source: tuple[str, ...], node: str | None, for_ns: int, *, rebirth: bo
     """
     from drivers.sparkplug.models import SparkplugLink
     from drivers.sparkplug.tools.probe import show_messages
-    from gateway.aio.loop import run
-    from gateway.client.mqtt.link import link_problems
-    from gateway.client.probe.links import link_of_config, link_of_options
-    from gateway.client.sparkplug.wire.topics import Address, name_error
+    from gateway.aio.host.loop import run
+    from gateway.kit.mqtt.link import link_problems
+    from gateway.kit.probe.links import link_of_config, link_of_options
+    from gateway.kit.sparkplug.wire.topics import Address, name_error
 
     address = None
     if node is not None:
@@ -70,7 +70,7 @@ def simulate(source: Path, for_ns: int | None) -> None:
     is started. The nodes respond to rebirth requests and accept writes.
     """
     from drivers.sparkplug.tools.simulate import simulate_for
-    from gateway.aio.loop import run
+    from gateway.aio.host.loop import run
     from gateway.config.load import load
     from gateway.pipeline.plan.kinds import kinds
 

@@ -11,13 +11,13 @@ from drivers.sparkplug.host import parse_topic, rebirth_request
 from drivers.sparkplug.models import SparkplugLink, node_filter
 from drivers.sparkplug.values import datatype_name, read_tag, tag_type
 from gateway.aio.clock import SystemClock
-from gateway.client.mqtt.listen import listen
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.sparkplug.wire.payload import Metric
-from gateway.client.sparkplug.wire.protobuf import Malformed
-from gateway.client.sparkplug.wire.readings import read_message
-from gateway.client.sparkplug.wire.topics import NAMESPACE, Address, MessageType
 from gateway.core import quality as q
+from gateway.kit.mqtt.listen import listen
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.sparkplug.wire.payload import Metric
+from gateway.kit.sparkplug.wire.protobuf import Malformed
+from gateway.kit.sparkplug.wire.readings import read_message
+from gateway.kit.sparkplug.wire.topics import NAMESPACE, Address, MessageType
 from gateway.terminal.json_output import emit
 from gateway.terminal.text import echo, table
 

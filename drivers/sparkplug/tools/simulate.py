@@ -12,25 +12,25 @@ from drivers.sparkplug.link_plan import DevicePlan, plan_device
 from drivers.sparkplug.models import SparkplugLink
 from drivers.sparkplug.values import write_metric
 from gateway.aio.clock import SystemClock
-from gateway.aio.process import on_stop_signal
-from gateway.aio.waiting import wait_at_most
-from gateway.client.mqtt.listen import listen
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.mqtt.wire.packets import Will
-from gateway.client.simulate.local_address import local_address
-from gateway.client.simulate.mqtt_broker import local_broker
-from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
-from gateway.client.sparkplug.wire.columns import DATATYPES
-from gateway.client.sparkplug.wire.commands import REBIRTH
-from gateway.client.sparkplug.wire.payload import DataType, Metric, Payload, decode_payload, encode_payload
-from gateway.client.sparkplug.wire.readings import read_value
-from gateway.client.sparkplug.wire.topics import NAMESPACE, Address, MessageType
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.formatting import format_count
 from gateway.core.point import Point, Value, ValueType
+from gateway.kit.mqtt.listen import listen
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.mqtt.wire.packets import Will
+from gateway.kit.simulate.local_address import local_address
+from gateway.kit.simulate.mqtt_broker import local_broker
+from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
+from gateway.kit.simulate.site import SimulatedSite
+from gateway.kit.sparkplug.wire.columns import DATATYPES
+from gateway.kit.sparkplug.wire.commands import REBIRTH
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Payload, decode_payload, encode_payload
+from gateway.kit.sparkplug.wire.readings import read_value
+from gateway.kit.sparkplug.wire.topics import NAMESPACE, Address, MessageType
 from gateway.terminal.text import echo
 
 _BD_SEQ: Final = Metric(name="bdSeq", datatype=DataType.UINT64, long_value=0)

@@ -15,13 +15,13 @@ from drivers.text.lines import Line, LineSession
 from drivers.text.models import TextDevice, TextLink, to_bytes
 from gateway.aio.clock import SystemClock
 from gateway.aio.connection_steps import describe_opened
-from gateway.client.messages.listing import leaves
-from gateway.client.messages.payloads import PayloadError, decode_payload
-from gateway.client.one_shot import close_once, open_once
-from gateway.client.probe.links import model_of_options
 from gateway.core.clock import Clock
 from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester
 from gateway.core.errors import LinkError
+from gateway.kit.messages.listing import leaves
+from gateway.kit.messages.payloads import PayloadError, decode_payload
+from gateway.kit.one_shot import close_once, open_once
+from gateway.kit.probe.links import model_of_options
 from gateway.terminal.json_output import emit
 
 

@@ -11,19 +11,19 @@ from typing import Final, cast
 from drivers.text.link_plan import LinkPlan
 from drivers.text.models import TextDevice, TextLink, TextTag, to_bytes
 from gateway.aio.clock import SystemClock
-from gateway.aio.process import on_stop_signal
-from gateway.aio.pump import explain
-from gateway.client.browsing import raise_first
-from gateway.client.messages.simulated_fields import SimulatedFields
-from gateway.client.messages.templates import sample_message, sample_record
-from gateway.client.simulate.local_address import local_address
-from gateway.client.simulate.screen import print_line
-from gateway.client.simulate.site import SimulatedSite
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.transport.pump import explain
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
+from gateway.kit.browsing import raise_first
+from gateway.kit.messages.simulated_fields import SimulatedFields
+from gateway.kit.messages.templates import sample_message, sample_record
+from gateway.kit.simulate.local_address import local_address
+from gateway.kit.simulate.screen import print_line
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 
 

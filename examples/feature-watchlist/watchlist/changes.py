@@ -1,7 +1,7 @@
 """The feature's part of the change plan."""
 
 from gateway.api.ports import Ports
-from gateway.core.change_plan import Change, Consequence, Impact
+from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.pipeline.plan.compiled import Compiled
 from watchlist.config import WatchlistSpec
 

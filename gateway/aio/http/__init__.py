@@ -7,5 +7,5 @@ Start with `server_session` or `blocking`.
 - `blocking`: the client for commands and threads, on `http.client`.
 - `async_client`: the client for the event loop. Its state machine is `client_session`, on h11.
 
-The console and the storage platform are ASGI applications on uvicorn: see `gateway.api.web_server`.
+The console and the storage platform are ASGI applications on uvicorn: see `gateway.api.web.web_server`.
 """

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from typing import Any, Final, NamedTuple
 
 from gateway.aio.http.client_session import ClientSession, HttpResponse
-from gateway.aio.pump import Owner, Pump
+from gateway.aio.transport.pump import Owner, Pump
 from gateway.core.errors import LinkError
 
 _SLICE_BYTES: Final = 1 << 16

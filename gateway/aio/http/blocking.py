@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from gateway.aio.exchange import Exchange, ResponseTooLargeError
+from gateway.aio.transport.exchange import Exchange, ResponseTooLargeError
 
 HEADER_BYTES: Final = 131_072  # allowed on the wire in addition to the body and its chunk headers
 _BLOCK_BYTES: Final = 1 << 20

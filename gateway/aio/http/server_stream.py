@@ -6,9 +6,9 @@ import asyncio
 import contextlib
 from typing import Any, Final
 
-from gateway.aio.accepted import Connection
 from gateway.aio.http.server_session import Event, Fields, RequestHead, ServerSession
-from gateway.core.admission import Phase
+from gateway.aio.server.accepted import Connection
+from gateway.core.health.admission import Phase
 
 # Limit (Listeners): Request line and header fields at a server that streams bodies.
 # Beyond: Status 431.
@@ -193,7 +193,7 @@ class ServerStream:
     def on_send_progress(self, now_ns: int) -> None:
         """Do nothing. With this method, the pump leaves the detection of slow readers to the session."""
 
-    # gateway.aio.pump.Owner
+    # gateway.aio.transport.pump.Owner
 
     def link_phase(self) -> Phase:
         """Return whether a request is in progress, for the listener's policy."""

@@ -8,14 +8,14 @@ from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from gateway.aio.exchange import Exchange
 from gateway.aio.http.blocking import BoundedHttp, Reply
 from gateway.aio.tls import verifying_context
+from gateway.aio.transport.exchange import Exchange
 
 if TYPE_CHECKING:
     import socket
 
-    from gateway.config.proxy import HttpProxy
+    from gateway.config.keys.proxy import HttpProxy
 
 
 def send(
@@ -41,7 +41,7 @@ def send(
     port = parts.port or (80 if context is None else 443)
     connect: Callable[[Exchange, str, int], socket.socket] = Exchange.connect
     if proxy is not None:
-        from gateway.aio.proxy import open_tunnel
+        from gateway.aio.http.proxy import open_tunnel
 
         connect = partial(open_tunnel, proxy, password=proxy_password)
     connection = BoundedHttp(

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any, Final
 from gateway.aio.environment import current_environment
 from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.http.handshake import Handshake, authority
-from gateway.aio.pump import CLOSED_BY_PEER, Pump, Receiver, explain
-from gateway.aio.tcp import ABANDONED, TcpOpener
+from gateway.aio.transport.pump import CLOSED_BY_PEER, Pump, Receiver, explain
+from gateway.aio.transport.tcp import ABANDONED, TcpOpener
 from gateway.aio.websocket.frames import FRAME_BYTES, NORMAL_CLOSURE, Decoder, Opcode, encode_frame
 from gateway.core.errors import RemoteProtocolError
 
 if TYPE_CHECKING:
-    from gateway.aio.proxy import ProxyOpener
+    from gateway.aio.http.proxy import ProxyOpener
     from gateway.config.values import HostPort
 
 _ACCEPT_GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # RFC 6455, section 1.3

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from gateway.api.connections.fallback import FALLBACK
-from gateway.config.features import features
+from gateway.config.plugins.features import features
 from gateway.config.site import LinkSpec, Site
 from gateway.core.connection_test import Connection, Tester
 from gateway.core.errors import PathPart

@@ -10,10 +10,10 @@ import msgspec
 
 from gateway.config.load import load
 from gateway.config.site import Site
-from gateway.core.components import ComponentState
 from gateway.core.connection_test import Claim
 from gateway.core.errors import PathPart
-from gateway.pipeline.plan.staged_secrets import staged_kinds
+from gateway.core.health.components import ComponentState
+from gateway.pipeline.plan.trial.staged_secrets import staged_kinds
 
 
 class RunningDevice(msgspec.Struct, frozen=True):

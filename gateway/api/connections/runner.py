@@ -12,10 +12,10 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.blocking_call import BlockingCall
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import loop_factory
-from gateway.aio.pump import explain
+from gateway.aio.host.loop import loop_factory
+from gateway.aio.tasks.blocking_call import BlockingCall
+from gateway.aio.transport.pump import explain
 from gateway.api.connections.entries import find_connection
 from gateway.api.connections.live import can_share_login, live_holder, report_live
 from gateway.api.connections.proposal import proposed_site

@@ -14,9 +14,9 @@ from typing import NamedTuple
 from pydantic import BaseModel
 
 from gateway.api.connections.proposal import Proposal
-from gateway.config.bounded_read import read_regular
-from gateway.config.secret_fields import Shape, fields_of
+from gateway.config.parsing.bounded_read import read_regular
 from gateway.config.secret_marks import ParsedLoginUrl, Secret, SecretEntries, SecretInUrl
+from gateway.config.secrets.secret_fields import Shape, fields_of
 from gateway.config.values import FileRef
 from gateway.core.connection_test import Connection
 

@@ -16,13 +16,13 @@ import msgspec
 
 from gateway.config.credentials import FOLDER, credential_name, credential_path
 from gateway.config.faults import Collector
-from gateway.config.features import features
 from gateway.config.files import read_files
-from gateway.config.inventory import file_keys
 from gateway.config.kinds import Kinds
-from gateway.config.sources import Sources
-from gateway.config.tag_tables import TagTable
-from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, to_python
+from gateway.config.parsing.sources import Sources
+from gateway.config.parsing.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, to_python
+from gateway.config.plugins.features import features
+from gateway.config.secrets.inventory import file_keys
+from gateway.config.tags.tag_tables import TagTable
 from gateway.core.errors import ConfigError
 from gateway.disk.secret_files import declared_secrets, secret_file
 

@@ -5,7 +5,7 @@ The console holds the key and does the replacement itself.
 
 from __future__ import annotations
 
-from gateway.api.management.access_log import AccessLog
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.request import Request, Response
 from gateway.api.route import Route
 from gateway.core.role import Role

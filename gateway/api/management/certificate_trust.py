@@ -9,8 +9,8 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from gateway.aio.threads import Worker
-from gateway.api.management.access_log import AccessLog
+from gateway.aio.tasks.threads import Worker
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.management.certificate_list import CertificateList, list_certificates, trust_store
 from gateway.api.ports import Ports
 from gateway.api.request import ApiError, Request, Response, json_response

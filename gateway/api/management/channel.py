@@ -26,7 +26,7 @@ from gateway.api.management.wire import (
 )
 from gateway.api.request import ApiError, Request, Response
 from gateway.core.errors import LinkError, RemoteProtocolError
-from gateway.core.peer_log import PeerLog
+from gateway.core.health.peer_log import PeerLog
 from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.management")

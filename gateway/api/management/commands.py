@@ -24,10 +24,10 @@ from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.command import AgeProof, Arrival, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.role import Role
-from gateway.core.written_values import WrittenValues
+from gateway.core.values.written_values import WrittenValues
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand, parse_command
+from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand, parse_command
 from gateway.pipeline.views.source import to_json_value
 
 # time to wait for a command's result; after it, the response reports the progress so far

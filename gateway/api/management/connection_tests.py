@@ -7,10 +7,10 @@ from typing import Annotated, Final
 
 import msgspec
 
-from gateway.aio.children import python_command, run_child
+from gateway.aio.host.children import python_command, run_child
 from gateway.api.connections.result import ConnectionTestResult, Order, Reply, summarise
-from gateway.api.management.access_log import AccessLog
-from gateway.api.management.proposals import Proposals
+from gateway.api.management.auth.access_log import AccessLog
+from gateway.api.management.editor.proposals import Proposals
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.config.editing.operations import Operation

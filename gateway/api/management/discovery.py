@@ -11,13 +11,13 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.children import python_command, run_child
-from gateway.aio.threads import Worker
-from gateway.api.management.access_log import AccessLog
-from gateway.api.management.configuration_files import ConfigurationFiles
-from gateway.api.management.configuration_texts import decode_text
-from gateway.api.management.discovered_configuration import Joined, merge_discovered
+from gateway.aio.host.children import python_command, run_child
+from gateway.aio.tasks.threads import Worker
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.management.discovery_options import Discovery, Tool, ToolOption
+from gateway.api.management.editor.configuration_files import ConfigurationFiles
+from gateway.api.management.editor.configuration_texts import decode_text
+from gateway.api.management.editor.discovered_configuration import Joined, merge_discovered
 from gateway.api.management.job import DRAFT, JobView
 from gateway.api.management.jobs import Jobs
 from gateway.api.request import ApiError, Request, Response, json_response

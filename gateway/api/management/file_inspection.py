@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.packages import PluginError
+from gateway.config.plugins.packages import PluginError
 from gateway.core.encoding.code_pages import CODE_PAGES, sample_words
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError

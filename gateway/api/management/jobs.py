@@ -15,8 +15,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.children import python_command
-from gateway.aio.threads import Worker
+from gateway.aio.host.children import python_command
+from gateway.aio.tasks.threads import Worker
 from gateway.api.management.job import BackupContents, EndedJob, Job, JobView
 from gateway.api.management.wire import NEXT_CHUNK_HEADER
 from gateway.api.request import ApiError, Request, Response, json_response

@@ -7,11 +7,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.formatting import rfc3339
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.role import Role
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.clock import Clock

@@ -6,8 +6,8 @@ from typing import Protocol
 
 import msgspec
 
-from gateway.aio.threads import Worker
-from gateway.api.management.access_log import AccessLog
+from gateway.aio.tasks.threads import Worker
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.management.jobs import Jobs
 from gateway.api.ports import Ports
 from gateway.core.errors import InvariantError

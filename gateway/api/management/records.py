@@ -9,13 +9,13 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.formatting import zoned_time
 from gateway.core.role import Role
 from gateway.disk.audit.reading import newest_lines, series_files
-from gateway.pipeline.plan.spreadsheet import csv_table
+from gateway.pipeline.plan.tables.spreadsheet import csv_table
 from gateway.pipeline.status.recent_logs import LogLine, RecentLogs
 
 _LEVELS: Final = ("debug", "info", "warning", "error", "critical")

@@ -7,20 +7,20 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import Final
 
-from gateway.aio.threads import Worker
-from gateway.api.browse.routes import BrowseResource
+from gateway.aio.tasks.threads import Worker
 from gateway.api.host_routes import host_routes
-from gateway.api.management.access import Access
-from gateway.api.management.catalogue import machine_zone
+from gateway.api.management.auth.access import Access
+from gateway.api.management.browse.routes import BrowseResource
 from gateway.api.management.certificate import certificate_routes
 from gateway.api.management.certificate_trust import CertificateResource
 from gateway.api.management.commands import ManualCommands
-from gateway.api.management.configuration_files import ConfigurationFiles
-from gateway.api.management.configuration_forms import FormDescriptions
-from gateway.api.management.configuration_secrets import SecretsResource
-from gateway.api.management.configuration_setup import configuration_resource
 from gateway.api.management.connection_tests import ConnectionTests
 from gateway.api.management.discovery import DiscoveryResource
+from gateway.api.management.editor.configuration_files import ConfigurationFiles
+from gateway.api.management.editor.configuration_forms import FormDescriptions
+from gateway.api.management.editor.configuration_secrets import SecretsResource
+from gateway.api.management.editor.configuration_setup import configuration_resource
+from gateway.api.management.editor.proposals import Proposals
 from gateway.api.management.history import HistoryResource
 from gateway.api.management.history_recording import recording_route
 from gateway.api.management.jobs import Jobs
@@ -28,20 +28,20 @@ from gateway.api.management.journal import JournalResource
 from gateway.api.management.links import LinkResource
 from gateway.api.management.machine import MachineResource
 from gateway.api.management.parts import ManagementParts
-from gateway.api.management.proposals import Proposals
 from gateway.api.management.records import Records
 from gateway.api.management.router import Router
 from gateway.api.management.servers import ServerResource
 from gateway.api.management.system import about_route
-from gateway.api.management.tag_changes import ChangeLog
 from gateway.api.management.tag_diagnosis import TagDiagnoses
+from gateway.api.management.tags.catalogue import machine_zone
+from gateway.api.management.tags.tag_changes import ChangeLog
 from gateway.api.management.translation import TranslationResource
 from gateway.api.management.undeliverable import discard_route
 from gateway.api.ports import Configuration, Devices, Ports
 from gateway.api.request import Request, Response, json_response
 from gateway.api.route import ANYBODY, Route
 from gateway.api.route_table import API, feature_routes
-from gateway.core.written_values import WrittenValues
+from gateway.core.values.written_values import WrittenValues
 from gateway.disk.state_directory import JOBS, RESTORE_RESULT
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.deliveries import Deliveries

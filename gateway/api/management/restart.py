@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.management.access_log import AccessLog
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.change.transaction import Transaction, TransactionConflictError

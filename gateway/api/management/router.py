@@ -9,14 +9,14 @@ from urllib.parse import unquote
 
 import msgspec
 
-from gateway.aio.cancellation import stray_cancellation_as_error
-from gateway.aio.pacing import Pacer
-from gateway.aio.threads import WorkerClosedError
+from gateway.aio.tasks.cancellation import stray_cancellation_as_error
+from gateway.aio.tasks.pacing import Pacer
+from gateway.aio.tasks.threads import WorkerClosedError
 from gateway.api.request import APPLICATION, VALUES_MAX, ApiError, Caller, Listener, Request, Response
 from gateway.api.route import Fallback, Route, check_response
 from gateway.api.route_table import API, FeatureRoutes, RouteTable
+from gateway.core.encoding.large_json import count_values
 from gateway.core.errors import InvariantError
-from gateway.core.large_json import count_values
 from gateway.core.role import Role
 
 LOCKED: Final = "locked"  # pages check for this value, and resume after the password is entered

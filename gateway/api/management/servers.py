@@ -8,14 +8,14 @@ from urllib.parse import quote
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.ports import Ports
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.core.components import ComponentKind, ListenerAccess
+from gateway.core.health.components import ComponentKind, ListenerAccess
 from gateway.core.role import Role
 from gateway.pipeline.plan.address_table import AddressTable, address_table
-from gateway.pipeline.plan.spreadsheet import csv_table, workbook
+from gateway.pipeline.plan.tables.spreadsheet import csv_table, workbook
 from gateway.pipeline.status.status import Status
 
 _FILE_FORMATS: Final = {

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 import msgspec
 
 from gateway.aio.control_socket import open_control_socket, peer_uid, peer_user_name
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.hosts import is_loopback
 from gateway.api.management.channel import Channel, ProgramRole, to_request
 from gateway.api.management.wire import (
@@ -30,19 +30,19 @@ from gateway.api.ports import Configuration, Ports
 from gateway.api.request import APPLICATION, ApiError, Caller, Listener, Response
 from gateway.config.site import Site
 from gateway.core.alarms import AlarmPriority, Alarms
-from gateway.core.components import Component, ComponentKind, ComponentState
-from gateway.core.peer_log import PeerLog
+from gateway.core.health.components import Component, ComponentKind, ComponentState
+from gateway.core.health.peer_log import PeerLog
 from gateway.core.role import Role
 from gateway.core.service import Service, ServiceHealth
 from gateway.disk.state_directory import console_socket
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.schedule import GRID_NS
+from gateway.pipeline.flow.scans.schedule import GRID_NS
 from gateway.pipeline.plan.compiled import Compiled
 
 if TYPE_CHECKING:  # imported when the first console connects
-    from gateway.api.management.live import LiveChanges
     from gateway.api.management.parts import ManagementParts
     from gateway.api.management.resources import Resources
+    from gateway.api.management.tags.live import LiveChanges
 
 _log = logging.getLogger("gateway.management")
 
@@ -243,7 +243,7 @@ class ManagementService(Service[Compiled]):
             return
         self._subscribers.add(channel)
         if self._live is None:
-            from gateway.api.management.live import LiveChanges
+            from gateway.api.management.tags.live import LiveChanges
 
             hub = self._ports.host(Hub)
             self._live = LiveChanges(lambda: hub.image, clock=self._clock)
@@ -325,7 +325,7 @@ class ManagementService(Service[Compiled]):
         """
         if all(follower.catalogue == live.catalogue for follower in self._subscribers):
             return
-        from gateway.api.management.catalogue import catalogue
+        from gateway.api.management.tags.catalogue import catalogue
 
         number, compiled, groups = live.catalogue, self._compiled, live.groups
         body = await self._worker.run(

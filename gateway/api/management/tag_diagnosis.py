@@ -10,7 +10,7 @@ import msgspec
 from gateway.api.ports import Configuration, Ports
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.config.virtual import VirtualTag
+from gateway.config.tags.virtual import VirtualTag
 from gateway.core.formatting import rfc3339
 from gateway.core.point import INTERNAL_PREFIX
 from gateway.core.quality import Quality, describe, is_good

@@ -11,15 +11,15 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.config.document_maps import DocumentMaps
 from gateway.config.document_models import DocumentsSpec
-from gateway.config.documents import load_document_map
 from gateway.config.files import MAIN_FILE
-from gateway.config.maps import Maps, RawData, load_map
-from gateway.core.document import Document
+from gateway.config.mapfiles.document_maps import DocumentMaps
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.config.mapfiles.maps import Maps, RawData, load_map
+from gateway.core.documents.document import Document
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
 from gateway.core.quality import Quality, describe
@@ -30,7 +30,7 @@ from gateway.pipeline.maps.final_values import final_readings
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.descriptions import display_value
 from gateway.pipeline.plan.documents import document_translator
-from gateway.pipeline.plan.dry_run import DryRun
+from gateway.pipeline.plan.estimates.dry_run import DryRun
 from gateway.pipeline.plan.kinds import kinds
 
 Kind = Literal["device", "document"]

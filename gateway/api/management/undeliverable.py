@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from gateway.api.management.access_log import AccessLog
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.role import Role

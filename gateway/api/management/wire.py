@@ -12,10 +12,10 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.core.components import ListenerLoad
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError
-from gateway.core.fullness import TableLoad
+from gateway.core.health.components import ListenerLoad
+from gateway.core.health.fullness import TableLoad
 
 VERSION: Final = 1
 FRAME_BYTES_MAX: Final = 64 << 20  # a catalogue of 100,000 tags takes about 20 MB

@@ -46,12 +46,12 @@ def run(volume: Path, listen: str | None, log_level: str) -> None:
     """
     import os
 
-    from gateway.aio.logs import set_up_logs
+    from gateway.aio.host.logs import set_up_logs
     from gateway.cli.container.supervisor import supervise
     from gateway.cli.container.volume import Volume
 
     if listen is not None:
-        from gateway.cli.console_address import parse_listen
+        from gateway.cli.consoles.console_address import parse_listen
 
         listen = str(parse_listen(listen))
     os.environ["GATEWAY_CONTAINER"] = "1"

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.children import python_command, spawn_detached
+from gateway.aio.host.children import python_command, spawn_detached
 from gateway.cli.container.volume import Volume
-from gateway.config.features import features
-from gateway.core.backoff import BasicBackoff
+from gateway.config.plugins.features import features
+from gateway.core.timing.backoff import BasicBackoff
 
 _log = logging.getLogger("gateway.container")
 

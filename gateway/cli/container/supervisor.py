@@ -20,8 +20,8 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from gateway.aio.children import spawn_detached
 from gateway.aio.control_socket import socket_address
+from gateway.aio.host.children import spawn_detached
 from gateway.cli.container.liveness import WATCHDOG_S, Liveness
 from gateway.cli.container.sidecars import Sidecar, feature_sidecars, gateway_command
 from gateway.cli.container.volume import Volume

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, TypeAlias, TypeVar
 
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.link import CONNECT_TIMEOUT_S, Link, NoAnswer
+from gateway.cluster.remote.link import CONNECT_TIMEOUT_S, Link, NoAnswer
 from gateway.cluster.wire.frames import Reply
 from gateway.core.clock import Clock
 

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.cluster.cache.file import CachedValue, CacheFile, PendingChange, SyncedRevision
 from gateway.cluster.cache.file_copies import FileCopies
 from gateway.cluster.cache.sieve import Sieve

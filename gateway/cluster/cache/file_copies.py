@@ -7,11 +7,11 @@ import os
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.cluster.cache.sieve import Sieve
-from gateway.cluster.checked_contents import DAMAGED, CheckedContents
-from gateway.cluster.contents import Contents
-from gateway.cluster.file_exchange import FileExchange
+from gateway.cluster.files.checked_contents import DAMAGED, CheckedContents
+from gateway.cluster.files.contents import Contents
+from gateway.cluster.files.file_exchange import FileExchange
 from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import GatewayError
 from gateway.core.probation import Probation

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.cluster.cache.connection import RETRY_FOR_S, StoreConnection
-from gateway.cluster.watch import Watch
+from gateway.cluster.remote.watch import Watch
 from gateway.cluster.wire.history import HistoryMark
 from gateway.cluster.wire.watch import Update, WatchCursor
 

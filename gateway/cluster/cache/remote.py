@@ -10,9 +10,9 @@ import msgspec
 from gateway.cluster.cache.connection import StoreConnection, require_outcome
 from gateway.cluster.cache.older_member import OlderMember, read_range
 from gateway.cluster.client import RangeResult
-from gateway.cluster.link import Link, NoAnswer
-from gateway.cluster.rejections import RejectionKind, build_error
-from gateway.cluster.store import UNKNOWN_SESSION
+from gateway.cluster.remote.link import Link, NoAnswer
+from gateway.cluster.state.rejections import RejectionKind, build_error
+from gateway.cluster.state.store import UNKNOWN_SESSION
 from gateway.cluster.wire.caching import (
     PIECE_BYTES_MAX,
     Piece,
@@ -26,7 +26,7 @@ from gateway.cluster.wire.caching import (
 from gateway.cluster.wire.commands import Open, Operation, Outcome, Put
 from gateway.cluster.wire.frames import ClientRequest, KeyValue
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 
 T = TypeVar("T")
 PIECE_BYTES_MIN: Final = 8 << 10  # one second at 64 kbit/s

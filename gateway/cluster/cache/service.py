@@ -9,8 +9,8 @@ from typing import Any, Final, Literal, TypeVar
 
 import msgspec
 
-from gateway.aio.supervisor import Supervisor
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.tasks.threads import Worker
 from gateway.api.ports import Configuration, Ports
 from gateway.cluster.api import (
     FILES,
@@ -23,28 +23,28 @@ from gateway.cluster.api import (
     WatchRequest,
     decode_text,
 )
-from gateway.cluster.cache.config import CacheSection, MemberCache
 from gateway.cluster.cache.connection import StoreConnection
 from gateway.cluster.cache.file import CachedValue, CacheFile, PendingChange
 from gateway.cluster.cache.file_copies import FileCopies
 from gateway.cluster.cache.store import CachedStore, Settings, StoreUnreachableError
 from gateway.cluster.client import Compacted, end_of
-from gateway.cluster.contents import Contents
 from gateway.cluster.embedded.changes import view_of
 from gateway.cluster.embedded.member_record import DIRECTORY
 from gateway.cluster.embedded.tls import MemberTls, load_tls
 from gateway.cluster.file_api import ClusterFiles
-from gateway.cluster.file_exchange import FileExchange
-from gateway.cluster.link import open_link
+from gateway.cluster.files.contents import Contents
+from gateway.cluster.files.file_exchange import FileExchange
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.rejected_api import RejectedChange, RejectedChanges
+from gateway.cluster.remote.link import open_link
+from gateway.cluster.settings.cache import CacheSection, MemberCache
 from gateway.cluster.wire.changes import prefix_start
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
-from gateway.core.components import Component, ComponentKind, ComponentState
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.formatting import format_count
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.components import Component, ComponentKind, ComponentState
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.probation import Probation
 from gateway.core.service import Service, ServiceHealth
 from gateway.disk.filesystem import FileSystem

@@ -156,7 +156,7 @@ def change_application(
 
 def rotate_application(name: str, keep_old: str, state: Path | None) -> None:
     """Rotate an application's secret, and print the new one. Raises `GatewayError`."""
-    from gateway.config.time_parsing import parse_length_ns
+    from gateway.config.keys.time_parsing import parse_length_ns
 
     try:
         keep_s = parse_length_ns(keep_old) // 1_000_000_000
@@ -239,7 +239,7 @@ def _number(text: str) -> int:
 
 
 def _moment_ms(text: str) -> int:
-    from gateway.config.time_parsing import parse_time_ns
+    from gateway.config.keys.time_parsing import parse_time_ns
 
     return parse_time_ns(text, time.time_ns()) // 1_000_000
 

@@ -16,8 +16,8 @@ from urllib.parse import quote
 import msgspec
 
 from gateway.aio.control_socket import SOCKET
-from gateway.aio.exchange import ResponseTooLargeError
 from gateway.aio.http.blocking import HttpError, StreamedResponse
+from gateway.aio.transport.exchange import ResponseTooLargeError
 from gateway.api.request import ErrorBody
 from gateway.cluster.api import FILES, Applied
 from gateway.cluster.cli.store import format_result, put_key

@@ -20,7 +20,7 @@ class Hooks(CommandHooks):
     def remarks(self, site: Site) -> Iterator[str]:
         """Yield a remark on the gateway's role in a cluster."""
         if "cache" in site.sections:
-            from gateway.cluster.cache.config import CacheSection
+            from gateway.cluster.settings.cache import CacheSection
 
             if cache := site.section(CacheSection):
                 yield f"a cache of the store of {cache.cluster}"
@@ -39,7 +39,7 @@ class Hooks(CommandHooks):
 
             yield from cluster_lines(site.section(ClusterSection))
         if "sites" in site.sections:
-            from gateway.cluster.storage.sites.config import SitesSpec
+            from gateway.cluster.settings.sites import SitesSpec
             from gateway.cluster.storage.sites.plan import describe_sites
 
             if sites := site.section(SitesSpec):

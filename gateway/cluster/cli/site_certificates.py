@@ -10,7 +10,7 @@ import pydantic
 from cryptography import x509
 
 from gateway.cluster.certificates import create_ca, load_or_create_key, read_pair, sign, write_certificate
-from gateway.cluster.storage.sites.config import PORT, site_name
+from gateway.cluster.settings.sites import PORT, site_name
 from gateway.config.model import Name
 from gateway.core.errors import GatewayError
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from gateway.config.installing import missing_library_message
+from gateway.config.plugins.installing import missing_library_message
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import find_console_socket, storage_files
 from gateway.terminal.control_options import state_option
@@ -25,8 +25,8 @@ def storage(state: Path | None) -> None:
     if advice := missing_library_message("grpc"):
         raise GatewayError(advice)
     from gateway.aio.clock import SystemClock
-    from gateway.aio.memory import keep_blocks
-    from gateway.aio.process import run_process
+    from gateway.aio.host.memory import keep_blocks
+    from gateway.aio.host.process import run_process
     from gateway.cluster.storage.process import StorageProcess
 
     keep_blocks(_BLOCK_BYTES)

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.waiting import wait_or_set
+from gateway.aio.tasks.waiting import wait_or_set
 from gateway.api.ports import Ports
 from gateway.cluster.commanding.executor import BATCH, PREFIX, Executor
 from gateway.cluster.commanding.override_set import id_of, merge_overrides, slot_of

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.consensus.strategy import Kind, Members, Record
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 
 _MEMBERS_KIND: Final = int(Kind.MEMBERS)
 _OTHER_ENTRY_KINDS: Final = frozenset({int(Kind.COMMAND), int(Kind.NOTHING)})

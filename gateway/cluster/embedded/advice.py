@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from gateway.cluster.admission import Advice
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.embedded.member_record import DIRECTORY
+from gateway.cluster.membership.admission import Advice
 
 
 def recovery_instructions(config: Path, section: ClusterSection, state: Path) -> Advice:

@@ -6,13 +6,10 @@ import secrets
 from collections.abc import Callable
 from typing import Final
 
-from gateway.cluster.member import Member
-from gateway.cluster.requests import RequestResult, ResultCallback, UnknownOutcome
-from gateway.cluster.watchers import Watchers
-from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put
-from gateway.cluster.wire.frames import Reply
-from gateway.cluster.wire.watch import Compacted, WatchCursor
-from gateway.cluster.write_requests import (
+from gateway.cluster.server.member import Member
+from gateway.cluster.server.requests import RequestResult, ResultCallback, UnknownOutcome
+from gateway.cluster.state.watchers import Watchers
+from gateway.cluster.state.write_requests import (
     RESPONSE_TIMEOUT_S,
     WRITE_RESPONSES,
     cancel_transaction,
@@ -20,6 +17,9 @@ from gateway.cluster.write_requests import (
     resubmit_transaction,
     submit_transaction,
 )
+from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put
+from gateway.cluster.wire.frames import Reply
+from gateway.cluster.wire.watch import Compacted, WatchCursor
 from gateway.core.clock import Clock
 
 STORE_TIMEOUT_NS: Final = 10_000_000_000  # timeout for each request to the store

@@ -17,8 +17,8 @@ from gateway.cluster.embedded.member_record import (
     member_record_file,
 )
 from gateway.cluster.embedded.settings import GROUP
-from gateway.cluster.snapshots import Snapshots, decode_snapshot, encode_snapshot
-from gateway.cluster.state_loss import create_runs_file
+from gateway.cluster.membership.state_loss import create_runs_file
+from gateway.cluster.server.snapshots import Snapshots, decode_snapshot, encode_snapshot
 from gateway.cluster.wire.origins import origin_of
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, GatewayError, StorageError

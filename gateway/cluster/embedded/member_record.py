@@ -7,9 +7,9 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.admission import Advice
 from gateway.cluster.config import ClusterSection
-from gateway.cluster.state_loss import create_runs_file, runs_file
+from gateway.cluster.membership.admission import Advice
+from gateway.cluster.membership.state_loss import create_runs_file, runs_file
 from gateway.core.errors import ConfigError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem

@@ -8,11 +8,10 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from gateway.aio.pump import Pump
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.transport.pump import Pump
 from gateway.api.ports import Configuration, Ports
 from gateway.api.request import ApiError
-from gateway.cluster.absence import describe_absence
 from gateway.cluster.api import Applied, ChangesView, ClusterRequest, KeysView, KeyView, WatchRequest
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.consensus.strategy import Members
@@ -30,21 +29,22 @@ from gateway.cluster.embedded.settings import (
 from gateway.cluster.embedded.status import member_components, member_health, member_view
 from gateway.cluster.embedded.tls import MemberTls, load_tls, tls_files_of
 from gateway.cluster.file_api import ClusterFiles
-from gateway.cluster.member import Member
+from gateway.cluster.membership.absence import describe_absence
 from gateway.cluster.metrics import cluster_families
-from gateway.cluster.node import GroupSpec
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.requests import Rejection, RequestResult, UnknownOutcome
+from gateway.cluster.server.member import Member
+from gateway.cluster.server.node import GroupSpec
+from gateway.cluster.server.requests import Rejection, RequestResult, UnknownOutcome
 from gateway.cluster.service import ClusterMember
+from gateway.cluster.state.write_requests import COMMANDS
 from gateway.cluster.wire.commands import Outcome, Put
-from gateway.cluster.write_requests import COMMANDS
 from gateway.config.site import Site
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.components import Component
-from gateway.core.duty import Duty, Output, OutputGate
 from gateway.core.errors import ConfigError, GatewayError, StorageError
-from gateway.core.metrics import Family
+from gateway.core.health.components import Component
+from gateway.core.health.metrics import Family
+from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.core.service import Service, ServiceHealth
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.views.source import ClusterView
@@ -361,8 +361,8 @@ def _guards_of(site: Site) -> RuleGuards | None:
     if "sites" not in site.sections:
         return None
     from gateway.cluster.rule_guards import RuleGuards  # only needed if several sites share the store
-    from gateway.cluster.storage.config import StorageSection
-    from gateway.cluster.storage.sites.config import SitesSpec
+    from gateway.cluster.settings.sites import SitesSpec
+    from gateway.cluster.settings.storage import StorageSection
 
     sites, storage = site.section(SitesSpec), site.section(StorageSection)
     if sites is None or storage is None or storage.engine != "embedded":

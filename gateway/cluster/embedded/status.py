@@ -8,9 +8,9 @@ from typing import Final, Literal
 from gateway.cluster.config import ClusterSection, tolerated_failures
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import NOBODY, Members, NodeId
-from gateway.cluster.member import Member
+from gateway.cluster.server.member import Member
 from gateway.cluster.service import ClusterMember
-from gateway.core.components import Component, ComponentKind, ComponentState, ListenerLoad
+from gateway.core.health.components import Component, ComponentKind, ComponentState, ListenerLoad
 from gateway.core.service import ServiceHealth
 from gateway.pipeline.views.source import ClusterView, MemberView
 

@@ -7,11 +7,11 @@ import ssl
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.renewable_context import RenewableContext
+from gateway.aio.server.renewable_context import RenewableContext
 from gateway.aio.tls import TlsFiles
-from gateway.cluster.cache.config import CacheSection
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.incoming import contexts
+from gateway.cluster.settings.cache import CacheSection
 
 _log = logging.getLogger("gateway.cluster")
 

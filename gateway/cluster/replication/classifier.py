@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-from gateway.core.regular_expression import RegularExpression
+from gateway.core.matching.regular_expression import RegularExpression
 
 # Limit (Storage platform): Part of an object or file that the `content` patterns of `classify` search.
 # Beyond: The rest has no effect on the class.

@@ -7,7 +7,7 @@ from itertools import accumulate
 from typing import Final
 
 from gateway.api.management.wire import LATENCY_BOUNDS_S, ApplicationState
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
 
 _BUCKETS: Final = (*[f"{bound:g}" for bound in LATENCY_BOUNDS_S], "+Inf")
 

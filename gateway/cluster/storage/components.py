@@ -8,8 +8,8 @@ from typing import Final
 
 from gateway.api.management.wire import ObjectState, SitesState, SiteState, StorageState
 from gateway.core.clock import NS_PER_S
-from gateway.core.components import Component, ComponentKind, ComponentState, component_id
-from gateway.core.fullness import with_tables
+from gateway.core.health.components import Component, ComponentKind, ComponentState, component_id
+from gateway.core.health.fullness import with_tables
 from gateway.pipeline.views.source import ClusterView
 
 SITE_DOWN_AFTER_S: Final = 60.0  # a site that is unreachable for a shorter time counts as reconnecting

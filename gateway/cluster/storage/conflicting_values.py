@@ -15,7 +15,7 @@ from gateway.cluster.storage.sites.changes.records import Content, digest_of
 from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put
-from gateway.core.replica import Change
+from gateway.core.crdt.replica import Change
 
 CONFLICTING: Final = SITES + b"conflicting/1/"  # format version 1
 _VALUES: Final = CONFLICTING + b"v/"  # stored unchanged, so that the store keeps a file that one refers to

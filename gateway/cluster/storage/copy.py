@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.item_map import ItemMap
+from gateway.cluster.state.item_map import ItemMap
 from gateway.cluster.storage.engine import Compacted, Engine, Update
 from gateway.cluster.storage.entries import DETAILS, Details
 from gateway.cluster.storage.errors import Failure
@@ -24,7 +24,7 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.cluster.storage.recent_changes import replay
 from gateway.cluster.wire.changes import Change, Item, end_of
 from gateway.core.errors import GatewayError
-from gateway.core.fullness import TableLoad
+from gateway.core.health.fullness import TableLoad
 
 _log = logging.getLogger("gateway.storage")
 

@@ -9,12 +9,12 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.cluster.storage.calls import CallAuthoriser, Context
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import MEMBERS
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from gateway.cluster.storage.objects.members import MemberRecord
+from gateway.cluster.storage.rpc.calls import CallAuthoriser, Context
 from gateway.cluster.wire.changes import end_of
 
 REDIRECT_S: Final = 5.0  # time for applications to be redirected; watches get an update every 2 s

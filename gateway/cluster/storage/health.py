@@ -8,12 +8,12 @@ from typing import Final
 
 from grpc_health.v1 import health_pb2 as messages
 
-from gateway.cluster.storage.calls import Call
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.drain import Drain
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_NOT_FOUND
+from gateway.cluster.storage.rpc.calls import Call
 from gateway.core.errors import GatewayError
 
 READING: Final = "read"  # reads from the local copy, which may be outdated

@@ -6,12 +6,12 @@ import asyncio
 import logging
 from typing import Final
 
-from gateway.cluster.guards import GUARDS, GUARDS_END
+from gateway.cluster.state.guards import GUARDS, GUARDS_END
+from gateway.cluster.state.write_requests import COMMANDS
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Transaction
-from gateway.cluster.write_requests import COMMANDS
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")

@@ -11,23 +11,23 @@ from typing import TYPE_CHECKING
 import msgspec
 from starlette.routing import BaseRoute
 
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.wire import Reply, SitesSettings, StorageSettings, WireRequest
 from gateway.cluster.storage.applications.access import ApplicationAccess
-from gateway.cluster.storage.calls import CallAuthoriser, RpcService
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.engines.choice import OpenEngine
-from gateway.cluster.storage.gateway_service import GatewayService
 from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.http.token_endpoint import TokenEndpoint
-from gateway.cluster.storage.indexer import Indexer
 from gateway.cluster.storage.leftover_guards import remove_guards
 from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
-from gateway.cluster.storage.query_service import QueryService
-from gateway.cluster.storage.storage_service import StorageService
+from gateway.cluster.storage.rpc.calls import CallAuthoriser, RpcService
+from gateway.cluster.storage.rpc.gateway_service import GatewayService
+from gateway.cluster.storage.rpc.query_service import QueryService
+from gateway.cluster.storage.rpc.storage_service import StorageService
+from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.tag_feed import TagFeed
 from gateway.core.clock import Clock
 from gateway.core.probation import Probation

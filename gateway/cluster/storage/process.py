@@ -13,31 +13,31 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.crashes import CrashLog
-from gateway.aio.process import on_stop_signal
-from gateway.aio.supervisor import Supervisor
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.host.process import on_stop_signal
+from gateway.aio.tasks.crashes import CrashLog
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.certificates import CertificateInfo
 from gateway.api.hosts import is_loopback
 from gateway.api.management.wire import Reply, SitesState, StorageSettings, StorageState, WireRequest
-from gateway.api.server_tls import NoCertificateError, ServerTls
+from gateway.api.web.server_tls import NoCertificateError, ServerTls
 from gateway.cluster.storage.api.agreement import DrainChange, DrainView
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.drain import CALLS_TIMEOUT_S, REDIRECT_S, Drain, DrainingAuthoriser
 from gateway.cluster.storage.drain import other_gateway_addresses as programs_elsewhere
 from gateway.cluster.storage.engines.choice import open_engine
 from gateway.cluster.storage.engines.monitor import monitor_writes
-from gateway.cluster.storage.error_replies import error_reply
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.http.server import HttpServer
 from gateway.cluster.storage.objects.members import MemberRecord
 from gateway.cluster.storage.platform import OfferedServices, Platform, create_services
+from gateway.cluster.storage.rpc.error_replies import error_reply
 from gateway.cluster.storage.server import STOP_S, RpcServer
 from gateway.cluster.storage.server_certificate import ServerCertificate
 from gateway.cluster.storage.tag_feed import TagFeed
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.core.probation import Probation
 

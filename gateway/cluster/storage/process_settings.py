@@ -14,9 +14,9 @@ from gateway.api.management.wire import (
     StorageSettings,
 )
 from gateway.cluster.config import ClusterSection
-from gateway.cluster.storage.config import EtcdSection, NatsSection, S3Section, StorageSection
-from gateway.cluster.storage.sites.config import SitesSpec
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.cluster.settings.sites import SitesSpec
+from gateway.cluster.settings.storage import EtcdSection, NatsSection, S3Section, StorageSection
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.site import Site
 from gateway.config.values import HostPort
 from gateway.core.errors import ConfigError

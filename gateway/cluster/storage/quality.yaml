@@ -4,7 +4,7 @@ protocol: gRPC, schema in proto/edgegateway/v1
 stack: {status: done, how: "grpc.aio, see docs/development/storage.md"}
 
 storage:
-  read, write, delete, list, transact, watch, leases, singly or in batches: {status: done, proof: &service [tests/cluster/storage/test_storage_service.py]}
+  read, write, delete, list, transact, watch, leases, singly or in batches: {status: done, proof: &service [tests/cluster/storage/rpc/test_storage_service.py]}
   with grpcurl, and with clients generated from the schema alone for Python, Node.js, Go, Java and Rust (tonic): {status: done, proof: [tests/cluster/storage/test_third_party_clients.py]}
   a retried write is applied once: {status: done, proof: *service}
   pages stay valid during concurrent writes: {status: done, proof: *service}
@@ -13,14 +13,14 @@ storage:
   metadata of keys deleted through another interface is cleaned up: {status: done, proof: &members [tests/cluster/storage/objects/test_members.py]}
 
 queries:
-  by equality, range, prefix, existence, and, or, not; sorted, in pages that stay valid: {status: done, proof: &queries [tests/cluster/storage/test_queries.py]}
+  by equality, range, prefix, existence, and, or, not; sorted, in pages that stay valid: {status: done, proof: &queries [tests/cluster/storage/search/test_queries.py]}
   queries that are too broad are rejected: {status: done, proof: *queries}
-  a missing, corrupt or outdated index is rebuilt: {status: done, proof: [tests/cluster/storage/test_index.py]}
+  a missing, corrupt or outdated index is rebuilt: {status: done, proof: [tests/cluster/storage/search/test_index.py]}
 
 objects:
   upload, ranges, versions, retention, compare-and-set: {status: done, proof: &objects [tests/cluster/storage/objects/test_object_service.py]}
   wrong sizes, hashes, order and receipts, a full disk, a stalled stream: {status: done, proof: *objects}
-  lower retention limits wait for the end of a probation: {status: done, proof: [tests/cluster/storage/objects/test_object_service.py, tests/cluster/storage/sites/test_retention.py]}
+  lower retention limits wait for the end of a probation: {status: done, proof: [tests/cluster/storage/objects/test_object_service.py, tests/cluster/storage/sites/changes/test_retention.py]}
   a hash alone grants no access: {status: done, proof: *objects}
   replicated to the configured number of disks, even while a member is offline: {status: done, proof: *members}
   members exchange chunks over TLS: {status: done, proof: [tests/cluster/storage/objects/test_members_over_tls.py, tests/cluster/storage/objects/test_objects_over_tls.py]}
@@ -32,7 +32,7 @@ objects:
 watches:
   each revision is delivered once and complete; a stalled client does not increase memory use: {status: done, proof: [tests/cluster/storage/test_store_copy.py]}
   watches end when the member loses contact with the store: {status: done, proof: &server [tests/cluster/storage/test_storage_server.py]}
-  a revision with more than 4 MB of changes, such as deleting 4,000 long keys at once, is sent in parts: {status: done, proof: [tests/cluster/storage/test_storage_service.py, tests/clients/test_failures.py]}
+  a revision with more than 4 MB of changes, such as deleting 4,000 long keys at once, is sent in parts: {status: done, proof: [tests/cluster/storage/rpc/test_storage_service.py, tests/clients/test_failures.py]}
 
 clients:
   a lease expires by the holder's clock, and survives a frozen gateway: {status: done, proof: [tests/clients/test_conformance_faults.py, tests/clients/test_leases_and_limits.py]}
@@ -72,7 +72,7 @@ engines:
   NATS JetStream, with snapshots, TLS and users: {status: done, proof: &nats [tests/cluster/storage/engines/test_nats_engine.py]}
   NATS servers that may lose acknowledged writes are rejected: {status: done, proof: *nats}
   a restored etcd or NATS is detected; changes to etcd users; rejected writes are reported in health: {status: done, proof: [tests/cluster/storage/engines/test_engine_recovery.py]}
-  a query after a restore waits for the new index: {status: done, proof: [tests/cluster/storage/test_query_after_restore.py]}
+  a query after a restore waits for the new index: {status: done, proof: [tests/cluster/storage/search/test_query_after_restore.py]}
   a lease expires while it holds a key that only the site agent writes: {status: done, proof: [tests/cluster/storage/sites/agreement/test_ended_leases.py]}
   a watch that resumes with a revision from before a restore gets COMPACTED: {status: done, proof: [tests/cluster/storage/test_resume_after_restore.py]}
   the same immediately for a reused revision, and on a gateway that started after the restore: {status: todo, why: "a watch request contains only a revision, and does not identify the history that the revision belongs to"}
@@ -81,27 +81,27 @@ engines:
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/cluster/storage/engines/test_s3_chunks.py]}
 
 the gateway:
-  tags, subscriptions, history, commands with the application named in the audit log: {status: done, proof: [tests/cluster/storage/test_gateway_service.py]}
+  tags, subscriptions, history, commands with the application named in the audit log: {status: done, proof: [tests/cluster/storage/rpc/test_gateway_service.py]}
 
 costs:
   writes by 64 clients are as fast as with the native client: {status: todo, why: "the rate is 0.47 × that of the native client for tasks in one program, and 0.23 × for separate programs; see docs/performance.md"}
 
 policies between sites:
-  data is stored where and for as long as the rules specify, and the report proves it: {status: done, proof: [tests/cluster/storage/sites/test_retention.py]}
-  the stream follows the decisions of the policies, and `explain` gives the reason: {status: done, proof: [tests/cluster/storage/sites/test_policies.py]}
+  data is stored where and for as long as the rules specify, and the report proves it: {status: done, proof: [tests/cluster/storage/sites/changes/test_retention.py]}
+  the stream follows the decisions of the policies, and `explain` gives the reason: {status: done, proof: [tests/cluster/storage/sites/policies/test_policies.py]}
   policies outperform fixed choices, and are only slightly worse on other workloads: {status: done, proof: [tests/cluster/replication/test_policies_simulated.py]}
-  a key's label selects synchronous, asynchronous or no replication to another site: {status: done, proof: [tests/cluster/storage/sites/test_labels.py]}
+  a key's label selects synchronous, asynchronous or no replication to another site: {status: done, proof: [tests/cluster/storage/sites/changes/test_labels.py]}
   batching within a factor of 1.05 of the best fixed choice on each seed: {status: todo, why: "met on seven of ten seeds; the others reach up to 1.06"}
-  patterns or a remote analyst classify unlabelled values before they are confirmed: {status: done, proof: [tests/cluster/storage/sites/test_classification.py, tests/cluster/storage/sites/test_real_policies.py]}
+  patterns or a remote analyst classify unlabelled values before they are confirmed: {status: done, proof: [tests/cluster/storage/sites/policies/test_classification.py, tests/cluster/storage/sites/policies/test_real_policies.py]}
   a cache writes keys under a rule with classify: {status: todo, why: "only the site agent writes them, so the store rejects the change and the cache sets it aside"}
   a file stores its class: {status: todo, why: "files have no metadata, so one whose class selects a mode other than `send` is rejected"}
-  the lag is the age of the oldest unsent change, and busy keys arrive: {status: done, proof: [tests/cluster/storage/sites/test_lag.py]}
-  reads of a paused copy are marked, and missing keys are fetched: {status: done, proof: [tests/cluster/storage/sites/test_paused_reads.py]}
-  auto_tune and predictive are measured on the real change stream: {status: done, proof: [tests/cluster/storage/sites/test_learning_policies.py]}
+  the lag is the age of the oldest unsent change, and busy keys arrive: {status: done, proof: [tests/cluster/storage/sites/policies/test_lag.py]}
+  reads of a paused copy are marked, and missing keys are fetched: {status: done, proof: [tests/cluster/storage/sites/policies/test_paused_reads.py]}
+  auto_tune and predictive are measured on the real change stream: {status: done, proof: [tests/cluster/storage/sites/policies/test_learning_policies.py]}
   watches, caches and direct clients learn that a copy is paused: {status: todo, why: "only the storage platform's reads and `gateway cluster get` on a member are marked"}
   a change that costs more than a whole budget is sent: {status: todo, why: "it waits, with a warning, for a larger budget or a free network link"}
-  an analyst advises the policies: {status: done, proof: [tests/cluster/storage/sites/test_advice.py, tests/cluster/storage/sites/test_real_policies.py]}
-  a site that never reads a key evicts its copy: {status: done, proof: [tests/cluster/storage/sites/test_evicted_copies.py, tests/cluster/storage/sites/test_real_policies.py]}
+  an analyst advises the policies: {status: done, proof: [tests/cluster/storage/sites/policies/test_advice.py, tests/cluster/storage/sites/policies/test_real_policies.py]}
+  a site that never reads a key evicts its copy: {status: done, proof: [tests/cluster/storage/sites/changes/test_evicted_copies.py, tests/cluster/storage/sites/policies/test_real_policies.py]}
   clients of the native cluster protocol wait for an evicted copy: {status: todo, why: "for these clients the keys of an evicted copy do not exist; clients of the storage platform wait"}
   an RPO that no network link can meet is an error when the configuration is loaded: {status: done, proof: [tests/cluster/storage/sites/test_sites_config.py]}
 
@@ -124,12 +124,12 @@ what sites agree on:
   keep and at for signed requests under PBFT: {status: exempt, why: "`sites` needs `storage`, which is rejected with pbft"}
   a write that was in flight during a backup is not repeated after the restore: {status: done, proof: [tests/cluster/storage/sites/agreement/test_restored_sites.py]}
   a step that was open during a backup is not rolled back after the restore: {status: done, proof: [tests/cluster/storage/sites/agreement/test_restored_sites.py]}
-  a confirmed all_or_none write survives a restore of its coordinator before any other site has the decision: {status: done, proof: [tests/cluster/storage/sites/test_restores.py]}
+  a confirmed all_or_none write survives a restore of its coordinator before any other site has the decision: {status: done, proof: [tests/cluster/storage/sites/changes/test_restores.py]}
   a restored or empty site does not confirm an all_or_none write whose condition its lost write would fail: {status: done, proof: [tests/cluster/storage/sites/agreement/test_stale_coordinator.py]}
-  a restored site's write conflicts with its lost write even if it first reaches only a third site that has neither: {status: done, proof: [tests/cluster/storage/sites/test_restores.py]}
+  a restored site's write conflicts with its lost write even if it first reaches only a third site that has neither: {status: done, proof: [tests/cluster/storage/sites/changes/test_restores.py]}
   a member accepts a write only after its origin marker is stored: {status: done, proof: [tests/cluster/test_origin_markers.py]}
-  a restored site fetches the content that its backup lacks; a backup that is too old is not merged: {status: done, proof: [tests/cluster/storage/sites/test_restores.py]}
-  a restored site always gets back the changes that it had sent or stored: {status: done, proof: [tests/cluster/storage/sites/test_restored_streams.py]}
+  a restored site fetches the content that its backup lacks; a backup that is too old is not merged: {status: done, proof: [tests/cluster/storage/sites/changes/test_restores.py]}
+  a restored site always gets back the changes that it had sent or stored: {status: done, proof: [tests/cluster/storage/sites/changes/test_restored_streams.py]}
   a write or deletion reaches other sites even if a `never` value replaces it before it is sent: {status: todo, why: "they keep the last value that they received, until the key is replaced or deleted again"}
   every overwritten write is recognised in a backup: {status: todo, why: "if a backup holds an unrecorded write, and the write that replaces it is in flight while another process starts an origin, a restore counts it again in a `sum` or lists a conflict"}
   a restored site gets back a stuck or out-of-order change while the sender runs an older release: {status: todo, why: "such a sender does not mark them; `gateway cluster verify` compares the sites"}
@@ -144,35 +144,35 @@ what sites agree on:
   a gateway that leaves redirects Go, Rust and C clients: {status: todo, why: "they fail over only to the addresses that they were configured with"}
 
 what changed goes to other sites:
-  changes, removals, labels, sets and objects, after any outage: {status: done, proof: [tests/cluster/storage/sites/test_changes.py, tests/cluster/storage/sites/test_changes_simulated.py]}
+  changes, removals, labels, sets and objects, after any outage: {status: done, proof: [tests/cluster/storage/sites/changes/test_changes.py, tests/cluster/storage/sites/changes/test_changes_simulated.py]}
   streams with gaps, replays or a foreign identity change nothing, and operators are notified: {status: done, proof: [tests/cluster/storage/sites/test_bad_input.py]}
-  all sites converge once operators have resolved the conflicts, over 10,000 seeds: {status: done, proof: [tests/cluster/storage/sites/test_changes_simulated.py]}
+  all sites converge once operators have resolved the conflicts, over 10,000 seeds: {status: done, proof: [tests/cluster/storage/sites/changes/test_changes_simulated.py]}
   six invariants for every combination of rule, value kind, merge rule and event: {status: done, proof: [tests/cluster/storage/sites/test_combinations.py, tests/cluster/storage/sites/test_invariants.py]}
   sites with state from the previous release are upgraded one at a time: {status: done, proof: [tests/cluster/storage/sites/test_upgrade.py]}
   a forwarded file keeps its content if the leader is restored during the call: {status: done, proof: [tests/cluster/storage/sites/agreement/test_restored_sites.py]}
   keys written separately and deleted together while no agent ran are deleted together at other sites: {status: todo, why: "the other sites delete them one at a time, because there is no longer a record that they were deleted together"}
-  a key that cannot be applied is retried and listed, and delays no other key; files arrive with their content: {status: done, proof: [tests/cluster/storage/sites/test_stuck_keys.py]}
-  private content stays local, only a deletion removes data, and a field that lost a conflict is listed: {status: done, proof: [tests/cluster/storage/sites/test_merging.py]}
+  a key that cannot be applied is retried and listed, and delays no other key; files arrive with their content: {status: done, proof: [tests/cluster/storage/sites/changes/test_stuck_keys.py]}
+  private content stays local, only a deletion removes data, and a field that lost a conflict is listed: {status: done, proof: [tests/cluster/storage/sites/changes/test_merging.py]}
   files from `cluster put` at a site on etcd or NATS: {status: todo, why: "these stores cannot hold files, so the key is listed as stuck"}
   a file whose content is lost never delays another key: {status: todo, why: "the first attempt blocks its priority class for up to 10 s; retries do not"}
   keys deleted while a site had no `sites` section: {status: todo, why: "no agent was running, so they count as deletions when the `sites` section is added again"}
   values near 1 MB under fields, set or sum, and keys near 1,024 bytes: {status: todo, why: "their record exceeds the store's limits, so they are listed as stuck"}
-  a write that is in a backup without a record does not override its successor: {status: done, proof: [tests/cluster/storage/sites/test_merge_losses.py]}
+  a write that is in a backup without a record does not override its successor: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_losses.py]}
   the same under sum: {status: todo, why: "the addition may be counted twice"}
-  no field is lost while sites change both_changed one at a time: {status: done, proof: [tests/cluster/storage/sites/test_merge_rule_changes.py]}
+  no field is lost while sites change both_changed one at a time: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_rule_changes.py]}
   concurrent writes while only some sites have sum: {status: todo, why: "a complete value is counted as one addition, so the total can be wrong"}
   resolve is rejected if the losing site has locked its object: {status: todo, why: "only `keep` is checked; the key is listed as stuck until the lock expires"}
   older versions of objects at other sites: {status: todo, why: "only the newest version is sent"}
 
 large stores:
-  keys are packed, and snapshots keep their format: {status: done, proof: [tests/cluster/test_item_map.py, tests/simulation/test_store_order.py]}
-  the index tracks bulk writes without rereading the store: {status: done, proof: [tests/cluster/storage/test_index_bulk.py]}
+  keys are packed, and snapshots keep their format: {status: done, proof: [tests/cluster/state/test_item_map.py, tests/simulation/test_store_order.py]}
+  the index tracks bulk writes without rereading the store: {status: done, proof: [tests/cluster/storage/search/test_index_bulk.py]}
   no long event loop pause with a million keys: {status: todo, why: "a range deletion, computing the checksum of a received snapshot, and loading a NATS snapshot each run without yielding"}
   a million keys that are shared between sites, or with PBFT: {status: todo, why: "their tables hold Python objects for each key; the sizes in the manual are estimates"}
 
 proof that copies agree:
-  verify finds differences that the stream has missed, and repairs missing data: {status: done, proof: [tests/cluster/storage/sites/test_verification.py, tests/cluster/storage/sites/test_site_setup.py, tests/console/test_verification_api.py]}
-  stuck and stale copies are warnings without an rpo, and objects count against budgets: {status: done, proof: [tests/cluster/storage/sites/test_lag_and_budget.py]}
+  verify finds differences that the stream has missed, and repairs missing data: {status: done, proof: [tests/cluster/storage/sites/changes/test_verification.py, tests/cluster/storage/sites/test_site_setup.py, tests/console/test_verification_api.py]}
+  stuck and stale copies are warnings without an rpo, and objects count against budgets: {status: done, proof: [tests/cluster/storage/sites/policies/test_lag_and_budget.py]}
   a command creates and renews site certificates, and a reload applies them: {status: done, proof: [tests/cluster/storage/sites/test_site_setup.py]}
   a site's certificate is renewed without closing client connections: {status: todo, why: "the storage platform on that gateway restarts"}
   verify checks every member's copy of a chunk, and older versions of objects: {status: todo, why: "it reads one good copy of the newest version at each site"}

@@ -14,8 +14,12 @@ import grpc
 from google.protobuf.descriptor import Descriptor, ServiceDescriptor
 from grpc_reflection.v1alpha import reflection, reflection_pb2
 
-from gateway.aio.grpc_connections import GrpcConnections, peer_address
-from gateway.cluster.storage.calls import (
+from gateway.aio.server.grpc_connections import GrpcConnections, peer_address
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
+from gateway.cluster.storage.limits import MESSAGE_BYTES_MAX, RECEIVED_BYTES
+from gateway.cluster.storage.parsing import Authenticate, RequestParser, reject_large
+from gateway.cluster.storage.rpc.calls import (
     Application,
     Call,
     CallAuthoriser,
@@ -24,14 +28,10 @@ from gateway.cluster.storage.calls import (
     build_handler,
     method_handler,
 )
-from gateway.cluster.storage.errors import Failure
-from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
-from gateway.cluster.storage.limits import MESSAGE_BYTES_MAX, RECEIVED_BYTES
-from gateway.cluster.storage.parsing import Authenticate, RequestParser, reject_large
-from gateway.core.admission import ConnectionTable, Phase
-from gateway.core.components import ListenerLoad
 from gateway.core.errors import GatewayError
-from gateway.core.peer_log import PeerLog
+from gateway.core.health.admission import ConnectionTable, Phase
+from gateway.core.health.components import ListenerLoad
+from gateway.core.health.peer_log import PeerLog
 
 _log = logging.getLogger("gateway.storage")
 

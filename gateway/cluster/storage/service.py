@@ -18,7 +18,7 @@ from typing import Final, Literal, Protocol, TypeAlias
 import msgspec
 
 from gateway.aio.control_socket import open_control_socket, peer_uid, peer_user_name
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.management.service import STORAGE_USER, WARN_BEFORE_MS, describe_expiry
 from gateway.api.management.wire import (
     AccessEvent,
@@ -45,10 +45,10 @@ from gateway.cluster.storage.process_settings import load_settings
 from gateway.cluster.store_member import StoreMember
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import LinkError, StorageError
-from gateway.core.metrics import Family, Sample
-from gateway.core.peer_log import PeerLog
+from gateway.core.health.components import Component, ComponentKind
+from gateway.core.health.metrics import Family, Sample
+from gateway.core.health.peer_log import PeerLog
 from gateway.core.probation import Probation
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch, RunInThread

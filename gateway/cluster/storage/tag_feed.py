@@ -12,9 +12,9 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.management.change_subscription import ChangeSubscription
 from gateway.api.management.gateway_link import GatewayLink
-from gateway.api.management.tag_image import TagImage
+from gateway.api.management.tags.change_subscription import ChangeSubscription
+from gateway.api.management.tags.tag_image import TagImage
 from gateway.api.management.wire import Catalogue, Changes, Tags
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE

@@ -18,7 +18,7 @@ from gateway.cluster.wire.changes import Change, Follow
 from gateway.cluster.wire.commands import Operation, Outcome
 from gateway.cluster.wire.files import FileRequest
 from gateway.cluster.wire.runs import Run, Seen
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.formats import FORMATS
 

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.wire.frames import KeyValue, Reply
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError
 
 

@@ -11,9 +11,9 @@ from gateway.config.editing.document import Path, is_same
 from gateway.config.editing.entries import tag_nodes
 from gateway.config.editing.style import WITH_TAGS
 from gateway.config.editing.workspace import Workspace
-from gateway.config.features import HOST_NAMED
-from gateway.config.tag_tables import TagTable
-from gateway.config.tree import Key, Mapping, Node, Sequence, to_python, without
+from gateway.config.parsing.tree import Key, Mapping, Node, Sequence, to_python, without
+from gateway.config.plugins.features import HOST_NAMED
+from gateway.config.tags.tag_tables import TagTable
 
 
 class Change(msgspec.Struct, frozen=True, gc=False):

@@ -15,9 +15,9 @@ from gateway.config.editing.uids import fresh_uid
 from gateway.config.editing.values import FormValues
 from gateway.config.editing.workspace import Workspace
 from gateway.config.form_hints import hints_of
-from gateway.config.identities import device_takes_uid, driver_of
 from gateway.config.model import UID
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
+from gateway.config.resolve.identities import device_takes_uid, driver_of
 from gateway.config.values import NAME_EXPECTED, is_name
 
 # Limit (Console): Copies of devices in one edit.

@@ -9,12 +9,12 @@ from typing import Any, Final, TypeAlias
 import msgspec
 import yaml
 
-from gateway.config.reader import DEPTH_MAX
-from gateway.config.scalars import ScalarError, resolve
-from gateway.config.syntax import describe_yaml_error
-from gateway.config.tag_tables import TagTable, tables_in
-from gateway.config.tree import Atom, Key
-from gateway.config.yaml_spans import line_starts
+from gateway.config.parsing.reader import DEPTH_MAX
+from gateway.config.parsing.scalars import ScalarError, resolve
+from gateway.config.parsing.syntax import describe_yaml_error
+from gateway.config.parsing.tree import Atom, Key
+from gateway.config.parsing.yaml_spans import line_starts
+from gateway.config.tags.tag_tables import TagTable, tables_in
 from gateway.core.errors import GatewayError
 
 NEW: Final = -1

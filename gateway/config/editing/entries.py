@@ -14,10 +14,10 @@ from gateway.config.editing.style import WITH_TAGS, is_tags
 from gateway.config.editing.tag_facts import TagFacts, tag_facts
 from gateway.config.editing.values import FormValues, version_of
 from gateway.config.editing.workspace import Workspace
-from gateway.config.features import HOST_NAMED
-from gateway.config.identities import driver_of
-from gateway.config.tag_tables import TagTable
-from gateway.config.tree import FilePosition, Key, Mapping, Node, Scalar, Sequence, to_python, without
+from gateway.config.parsing.tree import FilePosition, Key, Mapping, Node, Scalar, Sequence, to_python, without
+from gateway.config.plugins.features import HOST_NAMED
+from gateway.config.resolve.identities import driver_of
+from gateway.config.tags.tag_tables import TagTable
 
 _DEVICE_DEPTH: Final = 2
 _TAG_DEPTH: Final = 4

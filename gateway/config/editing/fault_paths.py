@@ -8,8 +8,8 @@ from typing import Final
 
 from gateway.config.editing.document import Path
 from gateway.config.editing.workspace import Workspace
-from gateway.config.tag_tables import TagTable
-from gateway.config.tree import FilePosition, Mapping, Node, Sequence
+from gateway.config.parsing.tree import FilePosition, Mapping, Node, Sequence
+from gateway.config.tags.tag_tables import TagTable
 
 _MISSING: Final = re.compile(r"no '([\w-]+)'")
 

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from gateway.config.editing.document import EditError
 from gateway.config.editing.short_forms import Settings, merged
 from gateway.config.editing.workspace import Workspace
-from gateway.config.repeat import COUNT_MAX, NUMBER
-from gateway.config.tree import Key, Mapping, to_python
+from gateway.config.parsing.tree import Key, Mapping, to_python
+from gateway.config.tags.repeat import COUNT_MAX, NUMBER
 
 
 def template_tags(workspace: Workspace, template: object) -> Mapping | None:

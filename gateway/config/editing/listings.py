@@ -7,7 +7,7 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from gateway.config.editable import LINKS, SERVERS
+from gateway.config.editing.editable import LINKS, SERVERS
 from gateway.config.editing.entries import Entries, EntryView
 from gateway.config.kinds import Kinds
 from gateway.core.feature import Collection

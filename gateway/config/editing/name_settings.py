@@ -16,9 +16,9 @@ from gateway.config.editing.document import (
 from gateway.config.editing.short_forms import Settings, merged
 from gateway.config.editing.uids import Saved, saved_name, stated_uids
 from gateway.config.editing.workspace import Workspace
-from gateway.config.identities import driver_of, text_in
-from gateway.config.repeat import NUMBER
-from gateway.config.tree import to_python
+from gateway.config.parsing.tree import to_python
+from gateway.config.resolve.identities import driver_of, text_in
+from gateway.config.tags.repeat import NUMBER
 
 
 def keep_name_settings(workspace: Workspace, saved: Saved) -> None:

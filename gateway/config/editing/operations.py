@@ -9,7 +9,6 @@ from typing import Any, ClassVar, Final, Literal
 
 import msgspec
 
-from gateway.config.discovered_tags import discovers_tags
 from gateway.config.editing.device_operations import DeviceOperations
 from gateway.config.editing.document import (
     Collection,
@@ -33,11 +32,12 @@ from gateway.config.editing.style import WITH_TAGS, format_inline, format_scalar
 from gateway.config.editing.uids import Saved, keep_identities
 from gateway.config.editing.values import FormValues, version_of
 from gateway.config.editing.workspace import Workspace
-from gateway.config.features import HOST_NAMED
-from gateway.config.reader import DEPTH_MAX
-from gateway.config.repeat import NUMBER
-from gateway.config.scalars import clip, format_value
-from gateway.config.tree import Key
+from gateway.config.parsing.reader import DEPTH_MAX
+from gateway.config.parsing.scalars import clip, format_value
+from gateway.config.parsing.tree import Key
+from gateway.config.plugins.features import HOST_NAMED
+from gateway.config.resolve.discovered_tags import discovers_tags
+from gateway.config.tags.repeat import NUMBER
 
 _ENTRY_DEPTH: Final = 2  # the length of the path of a link, device or rule
 _TAG_DEPTH: Final = 4

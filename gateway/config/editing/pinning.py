@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from gateway.config import tree
-from gateway.config.address_pins import Pins, choose_pins
 from gateway.config.editing.document import Collection, EditError, Entry, Path, node_of, value_of
 from gateway.config.editing.workspace import Workspace
-from gateway.config.exposures import SHIFTED
-from gateway.config.repeat import shift_node
-from gateway.config.served_tables import served_table
-from gateway.core.address_moves import Comparison, EarlierTable
+from gateway.config.parsing import tree
+from gateway.config.resolve.address_pins import Pins, choose_pins
+from gateway.config.resolve.exposures import SHIFTED
+from gateway.config.resolve.served_tables import served_table
+from gateway.config.tags.repeat import shift_node
+from gateway.core.changes.address_moves import Comparison, EarlierTable
 
 
 def has_address_patterns(workspace: Workspace) -> bool:

@@ -22,7 +22,7 @@ from gateway.config.editing.document import (
 from gateway.config.editing.selections import SelectionError, Selections
 from gateway.config.editing.style import WITH_TAGS, is_tags
 from gateway.config.editing.workspace import Workspace
-from gateway.config.feature_sections import declared_sections
+from gateway.config.plugins.feature_sections import declared_sections
 
 _DEVICES: Final[Path] = ("devices",)
 _SECTION_OF_KEY: Final = {"link": "links", "uplink": "uplinks", "scan": "scan", "use": "templates"}

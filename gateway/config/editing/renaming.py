@@ -10,8 +10,8 @@ from gateway.config.editing.inherited import array_of, template_tags
 from gateway.config.editing.operations import Operation
 from gateway.config.editing.style import WITH_TAGS
 from gateway.config.editing.workspace import Workspace
-from gateway.config.repeat import NUMBER
-from gateway.config.scalars import did_you_mean, format_choices, format_value
+from gateway.config.parsing.scalars import did_you_mean, format_choices, format_value
+from gateway.config.tags.repeat import NUMBER
 from gateway.config.values import NAME_EXPECTED, is_name
 
 _KINDS: Final = ("device", "uplink", "link", "template")  # each has a section with the plural as its key

@@ -11,10 +11,10 @@ from gateway.config.editing.document import NEW, Collection, Document, Entry, va
 from gateway.config.editing.references import NameChanges
 from gateway.config.editing.uids import Saved, fresh_uid, set_uid, stated_uids
 from gateway.config.editing.workspace import Workspace
+from gateway.config.keys.publish import Publish
 from gateway.config.kinds import Kinds
 from gateway.config.model import UID
-from gateway.config.publish import Publish
-from gateway.config.tree import Sequence, to_python
+from gateway.config.parsing.tree import Sequence, to_python
 
 _SECTION: Final = "publish"
 _KEYS: Final = ("uplink", "topic", "table", "match", "where", UID)

@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
 from typing import Final, NamedTuple
 
-from gateway.config import tree
 from gateway.config.editing.document import EditError, Path
 from gateway.config.editing.inherited import inherited_tag, member_numbers, template_tags
 from gateway.config.editing.style import is_tags
 from gateway.config.editing.workspace import Workspace
-from gateway.config.repeat import NUMBER
-from gateway.core.pattern import EXCLUDE, Where
+from gateway.config.parsing import tree
+from gateway.config.tags.repeat import NUMBER
+from gateway.core.matching.pattern import EXCLUDE, Where
 
 
 class SelectionError(Exception):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from gateway.config.scalars import format_value
+from gateway.config.parsing.scalars import format_value
 
 _MARKED: Final = re.compile(r"\{([0-9]{1,18})\}")
 _NUMBER: Final = re.compile(r"(?<![0-9])([0-9]{1,18})(?![0-9])")

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from gateway.config.alarms import LIMITS
 from gateway.config.editing.document import Path, is_same
+from gateway.config.keys.alarms import LIMITS
 
 Settings = dict[Any, Any]
 _SCALE: Final = ("scale",)

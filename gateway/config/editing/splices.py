@@ -28,10 +28,10 @@ from gateway.config.editing.style import (
     is_block,
     is_tags,
 )
-from gateway.config.reader import read_text
-from gateway.config.tag_tables import TableReader
-from gateway.config.tree import Mapping, to_python
-from gateway.config.tree import Node as ReadNode
+from gateway.config.parsing.reader import read_text
+from gateway.config.parsing.tree import Mapping, to_python
+from gateway.config.parsing.tree import Node as ReadNode
+from gateway.config.tags.tag_tables import TableReader
 
 _COLON: Final = re.compile(r"\s*:")
 _COMMA: Final = re.compile(r"[ \t]*,[ \t]*")

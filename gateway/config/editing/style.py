@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from gateway.config.draft import scalar
 from gateway.config.editing.document import Path
-from gateway.config.scalars import KEYWORDS
+from gateway.config.parsing.scalars import KEYWORDS
 
 LINE_CHARACTERS_MAX: Final = 110  # a longer mapping is written in block style, unless it is a tag
 WITH_TAGS: Final = frozenset({"devices", "templates"})

@@ -10,10 +10,10 @@ from gateway.config.editing.document import Collection, Entry, Leaf, Path, value
 from gateway.config.editing.inherited import inherited_tag, member_numbers, template_tags
 from gateway.config.editing.style import WITH_TAGS
 from gateway.config.editing.workspace import Workspace
-from gateway.config.identities import device_takes_uid, text_in
 from gateway.config.model import UID, takes_uid
-from gateway.config.repeat import NUMBER
-from gateway.config.tree import Key, Mapping, to_python
+from gateway.config.parsing.tree import Key, Mapping, to_python
+from gateway.config.resolve.identities import device_takes_uid, text_in
+from gateway.config.tags.repeat import NUMBER
 from gateway.config.values import NAME_SIZE_MAX
 
 _DIGITS: Final = 6

@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from gateway.config.editing.document import EditError, Path, as_integer
 from gateway.config.editing.style import format_inline, format_scalar
-from gateway.config.inline_secrets import find_parsed_secrets
 from gateway.config.kinds import Kinds
-from gateway.config.reader import DEPTH_MAX
-from gateway.config.secret_fields import Shape, root_shape
+from gateway.config.parsing.reader import DEPTH_MAX
+from gateway.config.secrets.inline_secrets import find_parsed_secrets
+from gateway.config.secrets.secret_fields import Shape, root_shape
 
 _DRIVER: Final = re.compile(rb"""driver["']?\s*:\s*["']?([\w.-]+)""")
 _HIDDEN: Final = re.compile(r"\(hidden-[0-9a-f]{12}\)")

@@ -15,15 +15,15 @@ import msgspec
 from gateway.config.editing.document import Collection, Document, EditError, Entry, Path, value_of
 from gateway.config.editing.splices import edited_text
 from gateway.config.faults import Collector
-from gateway.config.feature_sections import top_level_keys
-from gateway.config.features import HOST_NAMED
 from gateway.config.files import read_files
 from gateway.config.kinds import Kinds
 from gateway.config.load import check
-from gateway.config.maps import Maps
+from gateway.config.mapfiles.maps import Maps
+from gateway.config.parsing.sources import Sources
+from gateway.config.parsing.tree import Key, Mapping, Node, Sequence, to_python, walk
+from gateway.config.plugins.feature_sections import top_level_keys
+from gateway.config.plugins.features import HOST_NAMED
 from gateway.config.site import Site
-from gateway.config.sources import Sources
-from gateway.config.tree import Key, Mapping, Node, Sequence, to_python, walk
 from gateway.core.errors import ConfigError
 
 _BOM: Final = b"\xef\xbb\xbf"

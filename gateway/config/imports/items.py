@@ -13,7 +13,7 @@ from gateway.config.editing.merge import update_collection
 from gateway.config.editing.splices import edited_text
 from gateway.config.files import MAIN_FILE
 from gateway.config.model import UID
-from gateway.config.tree import Key
+from gateway.config.parsing.tree import Key
 
 _BOM: Final = "\ufeff"
 _LINE_END: Final = re.compile(r"[ \t]*[:,]?([ \t]*(?:#([^\r\n]*))?)\r?\n")

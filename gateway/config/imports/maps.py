@@ -12,7 +12,7 @@ from gateway.config.imports.keys import ABSENT, CONVERSION, describe, differing_
 from gateway.config.imports.pairing import Pairs, pair
 from gateway.config.imports.review import Review
 from gateway.config.imports.tags import converts_differently
-from gateway.config.maps import SITE_MAPS_DIRECTORY
+from gateway.config.mapfiles.maps import SITE_MAPS_DIRECTORY
 
 
 def about(template: Item, key: str) -> Any:

@@ -15,7 +15,7 @@ from gateway.config.imports.pairing import Pairs, by_identity, by_name, names_in
 from gateway.config.imports.record import Identities, Record, free_name
 from gateway.config.imports.review import Review
 from gateway.config.imports.tags import TagMerge, merge_comment
-from gateway.config.maps import SITE_MAPS_DIRECTORY
+from gateway.config.mapfiles.maps import SITE_MAPS_DIRECTORY
 from gateway.config.model import uid_of
 from gateway.config.site import Site
 

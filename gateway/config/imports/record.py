@@ -10,11 +10,11 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.config.bounded_read import TABLE_BYTES_MAX, read_bounded
 from gateway.config.draft import Draft
 from gateway.config.files import MAIN_FILE
-from gateway.config.inline_secrets import find_secrets, replace_secrets
 from gateway.config.kinds import Kinds
+from gateway.config.parsing.bounded_read import TABLE_BYTES_MAX, read_bounded
+from gateway.config.secrets.inline_secrets import find_secrets, replace_secrets
 from gateway.config.values import NAME_SIZE_MAX
 from gateway.core.errors import GatewayError
 

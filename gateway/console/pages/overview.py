@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from gateway.config.starter import STARTER_NAME
 from gateway.console.page import FilledPanel, PageRequest
-from gateway.core.accounting import DropReason
+from gateway.core.health.accounting import DropReason
 
 _ORDER: Final = {"down": 0, "connecting": 1, "stopped": 2, "up": 3}
 _UNHEALTHY_STATES: Final = ("down", "degraded")

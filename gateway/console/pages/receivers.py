@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
 from gateway.console.pages.devices import ROWS_MAX, ListQuery
-from gateway.core.accounting import DropReason, ReceiverKind
+from gateway.core.health.accounting import DropReason, ReceiverKind
 
 
 async def show_uplink(request: PageRequest) -> dict[str, Any]:

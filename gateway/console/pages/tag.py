@@ -8,11 +8,11 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from gateway.api.management.tag_image import Row
+from gateway.api.management.tags.tag_image import Row
 from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
 from gateway.console.pages.trends import read_recording
-from gateway.core.float32 import shortest_floats
+from gateway.core.encoding.float32 import shortest_floats
 
 CHANGES: Final = 10
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from gateway.api.management.tag_image import Row
+from gateway.api.management.tags.tag_image import Row
 from gateway.console.page import PageRequest
 
 TAGS_MAX: Final = 8  # the same limit as in gateway/api/management/history.py

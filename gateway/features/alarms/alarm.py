@@ -8,9 +8,9 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.core.aggregates.time_spans import GapEffect
 from gateway.core.alarms import AlarmPriority, AlarmState, AlarmValue
 from gateway.core.quality import BAD, GOOD, NOT_YET_READ, PARTIAL, Quality
-from gateway.core.time_spans import GapEffect
 from gateway.pipeline.translate.stored_units import convert_stored, is_unit_changed
 
 

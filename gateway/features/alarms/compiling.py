@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from gateway.config.device_tags import filter_tags
 from gateway.config.site import Site
 from gateway.config.tag import has_alarm
+from gateway.config.tags.device_tags import filter_tags
 from gateway.core.alarms import (
     EVENTS,
     ConnectedSites,

@@ -7,9 +7,9 @@ from typing import Annotated, Final, Literal
 import msgspec
 from pydantic import Field
 
-from gateway.config.alarms import Priority
+from gateway.config.keys.alarms import Priority
+from gateway.config.keys.publish import Patterns
 from gateway.config.model import Model, Name
-from gateway.config.publish import Patterns
 from gateway.config.site import Site
 from gateway.config.values import Duration, Text
 

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from gateway.config.topics import render_topic
+from gateway.config.resolve.topics import render_topic
 from gateway.core.alarms import REMOVED_COMMENT, AlarmPriority, AlarmState
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.bounded import Bound, Level

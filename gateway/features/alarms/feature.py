@@ -16,7 +16,7 @@ FEATURE: Final = Feature(
     },
     compile="compiling:PLANNER",
     compile_always=True,  # tags and drivers can have alarms without an `alarms` section
-    routes=dict.fromkeys(("/v1/alarms", "/api/v1/alarms", "/api/v1/notifications"), "api:routes"),
+    routes=dict.fromkeys(("/v1/alarms", "/api/v1/alarms", "/api/v1/notifications"), "routes.api:routes"),
     pages=("pages:PAGES",),
     change_plan="removal:consequences",
     shared_tables="sharing:tables",
@@ -62,8 +62,8 @@ FEATURE: Final = Feature(
         ),
         ServiceEntry(
             name="own alarms",
-            create="system_alarms:create",
-            settings="system_alarms:settings",
+            create="system.system_alarms:create",
+            settings="system.system_alarms:settings",
             stage=Stage.BEFORE_LINKS,
         ),
     ),

@@ -14,10 +14,10 @@ import msgspec
 from gateway.api.ports import Ports
 from gateway.api.request import ErrorBody
 from gateway.api.topics import UplinkTopics
+from gateway.config.resolve.topics import render_topic
 from gateway.config.site import Site
-from gateway.config.topics import render_topic
-from gateway.core.decoding import DECODE_ERRORS
-from gateway.core.duty import Output, OutputGate
+from gateway.core.encoding.decoding import DECODE_ERRORS
+from gateway.core.pair.duty import Output, OutputGate
 from gateway.features.alarms.config import AlarmCommands, alarms_section
 from gateway.features.alarms.payloads import AlarmsDone, AlarmSource, parse_request
 from gateway.pipeline.flow.uplink import CommandMessage

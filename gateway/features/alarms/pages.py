@@ -8,7 +8,7 @@ from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 from gateway.console.page import Page, PageRequest, Panel
-from gateway.core.float32 import shortest_floats
+from gateway.core.encoding.float32 import shortest_floats
 
 STALE_MS: Final = 24 * 3_600_000
 URGENT_SHOWN: Final = 5  # on the Overview page; the rest are on the Alarms page

@@ -7,18 +7,18 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.alarms import BOOL_NAMES, AlarmCondition, DeviceAlarm, TagAlarm, absolute_deadband
-from gateway.config.device_tags import filter_tags
-from gateway.config.field_points import FieldPoints
+from gateway.config.keys.alarms import BOOL_NAMES, AlarmCondition, DeviceAlarm, TagAlarm, absolute_deadband
 from gateway.config.model import uid_of
-from gateway.config.outlines import outline_of
+from gateway.config.resolve.field_points import FieldPoints
+from gateway.config.resolve.outlines import outline_of
 from gateway.config.site import DeviceSpec, Site, TagSpec
 from gateway.config.tag import has_alarm
+from gateway.config.tags.device_tags import filter_tags
 from gateway.config.values import duration_text
+from gateway.core.aggregates.time_spans import GapEffect
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, AlarmValue, link_source, uplink_source
 from gateway.core.formatting import exact
 from gateway.core.point import Layout, Point, ValueType
-from gateway.core.time_spans import GapEffect
 from gateway.features.alarms.alarm import AlarmSpec, Limit, NoData, Rate, State
 from gateway.features.alarms.config import alarms_section
 from gateway.features.alarms.no_data import Source

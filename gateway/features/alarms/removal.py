@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from gateway.api.ports import Ports
 from gateway.core.alarms import Alarms, AlarmState
-from gateway.core.change_plan import Change, Consequence, Impact
-from gateway.core.owner_names import OwnerNames
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.changes.owner_names import OwnerNames
 from gateway.disk.ownerless import KEEP_DAYS
 
 

@@ -8,12 +8,12 @@ from typing import Final
 import msgspec
 
 from gateway.config.faults import locate, missing_key
-from gateway.config.reading import Reading
-from gateway.config.selection import declared_tags
+from gateway.config.parsing.tree import FilePosition, Node, walk
+from gateway.config.resolve.reading import Reading
+from gateway.config.resolve.selection import declared_tags
+from gateway.config.resolve.topics import TopicUse, render_topic
 from gateway.config.site import UplinkSpec
 from gateway.config.site_section import EventRule
-from gateway.config.topics import TopicUse, render_topic
-from gateway.config.tree import FilePosition, Node, walk
 from gateway.core.alarms import EVENTS
 from gateway.core.point import Point, Priority, ValueType
 from gateway.features.alarms.config import AlarmCommands, AlarmPublish, AlarmRule, AlarmsSection, AlarmsSpec

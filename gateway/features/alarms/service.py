@@ -13,15 +13,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from gateway.aio.deadline_timer import DeadlineTimer
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.api.ports import Ports
 from gateway.core.alarms import AlarmAction, AlarmState, Fault
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
-from gateway.core.duty import Duty, OutputGate
 from gateway.core.errors import StorageError
-from gateway.core.metrics import Family
+from gateway.core.health.metrics import Family
+from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.point import Layout
 from gateway.core.probation import Probation
 from gateway.core.service import ServiceHealth

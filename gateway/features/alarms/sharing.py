@@ -14,9 +14,9 @@ import msgspec
 
 from gateway.api.ports import Ports
 from gateway.core.alarms import AlarmAction, AlarmState
-from gateway.core.duty import Duty, OutputGate
+from gateway.core.pair.duty import Duty, OutputGate
+from gateway.core.pair.shared_state import Absence, Confirm, Entries, Replacement, SharedTable
 from gateway.core.quality import BAD
-from gateway.core.shared_state import Absence, Confirm, Entries, Replacement, SharedTable
 from gateway.features.alarms.actions import Request, state_changes
 from gateway.features.alarms.alarm import Alarm, NoData
 from gateway.features.alarms.operator_actions import CHUNK

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.field_points import FieldPoint
+from gateway.config.resolve.field_points import FieldPoint
 from gateway.core.alarms import AlarmState
 from gateway.core.errors import StorageError
 from gateway.core.identity import Entry

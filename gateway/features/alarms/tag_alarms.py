@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.config.alarms import LIMITS
+from gateway.config.keys.alarms import LIMITS
 from gateway.config.site import Site
 from gateway.config.values import duration_text
 from gateway.core.alarms import SILENT, Alarms, AlarmState

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from gateway.core.alarms import AlarmPriority, AlarmState
-from gateway.core.metrics import Family, Sample
-from gateway.core.pattern import glob
+from gateway.core.health.metrics import Family, Sample
+from gateway.core.matching.pattern import glob
 from gateway.core.tasks import Launch
 from gateway.features.alarms.actions import Request
 from gateway.features.alarms.alarm import Alarm

@@ -14,8 +14,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
-from gateway.api.management.access_log import AccessLog
+from gateway.aio.tasks.threads import Worker
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.management.job import Job, JobView
 from gateway.api.management.jobs import BACKUP_CONTENTS_FILE, Jobs
 from gateway.api.management.parts import management

@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import Final
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
-from gateway.config.features import features
+from gateway.config.editing.yaml_files import yaml_files
 from gateway.config.files import MAIN_FILE, STARTER
 from gateway.config.imports.record import RECORDS_DIRECTORY
-from gateway.config.inventory import read_inventory
-from gateway.config.maps import FLEET_DIRECTORY
-from gateway.config.yaml_files import yaml_files
+from gateway.config.mapfiles.maps import FLEET_DIRECTORY
+from gateway.config.plugins.features import features
+from gateway.config.secrets.inventory import read_inventory
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.atomic_file import UNFINISHED
 from gateway.disk.file_set import MANUAL_EDIT_SUFFIX

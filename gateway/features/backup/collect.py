@@ -22,11 +22,11 @@ from typing import Final
 import msgspec
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
-from gateway.config.features import features
-from gateway.config.inventory import Inventory
 from gateway.config.kinds import Kinds
-from gateway.config.left_out_secrets import leave_out as leave_out_inline
-from gateway.config.maps import FLEET_DIRECTORY, SITE_MAPS_DIRECTORY
+from gateway.config.mapfiles.maps import FLEET_DIRECTORY, SITE_MAPS_DIRECTORY
+from gateway.config.plugins.features import features
+from gateway.config.secrets.inventory import Inventory
+from gateway.config.secrets.left_out_secrets import leave_out as leave_out_inline
 from gateway.core.errors import StorageError
 from gateway.disk.memory_file import create_memory_file
 from gateway.disk.root_reads import DENIED, RootReads

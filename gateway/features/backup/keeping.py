@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
-from gateway.config.inventory import Inventory
-from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
+from gateway.config.editing.yaml_files import SUFFIXES as YAML_SUFFIXES
+from gateway.config.secrets.inventory import Inventory
 from gateway.disk.memory_file import create_memory_file
 from gateway.disk.secret_files import secret_file
 from gateway.disk.state_directory import (

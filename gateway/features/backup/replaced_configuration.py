@@ -10,12 +10,12 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.bounded_read import read_regular
+from gateway.config.editing.yaml_files import yaml_files
 from gateway.config.files import MAIN_FILE
-from gateway.config.inventory import Inventory, file_keys, read_inventory
-from gateway.config.left_out_secrets import restore_secrets
-from gateway.config.readable_parts import readable_values
-from gateway.config.yaml_files import yaml_files
+from gateway.config.parsing.bounded_read import read_regular
+from gateway.config.parsing.readable_parts import readable_values
+from gateway.config.secrets.inventory import Inventory, file_keys, read_inventory
+from gateway.config.secrets.left_out_secrets import restore_secrets
 from gateway.core.errors import ConfigError, StorageError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem

@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.inventory import Inventory, read_inventory
+from gateway.config.secrets.inventory import Inventory, read_inventory
 from gateway.core.errors import ConfigError
 from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem

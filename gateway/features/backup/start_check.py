@@ -19,15 +19,15 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.children import python_command
+from gateway.aio.host.children import python_command
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.credentials import PREFIX
+from gateway.config.editing.yaml_files import SUFFIXES as YAML_SUFFIXES
 from gateway.config.faults import Collector
-from gateway.config.features import features
 from gateway.config.files import main_file, read_files
+from gateway.config.parsing.tree import Scalar, walk
+from gateway.config.plugins.features import features
 from gateway.config.site import Site
-from gateway.config.tree import Scalar, walk
-from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
 from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.root_reads import STEP, is_root_controlled
 from gateway.features.backup.archive import BackupError

@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 from msgspec.structs import replace
 
-from gateway.api.management.tag_image import Row
+from gateway.api.management.tags.tag_image import Row
 from gateway.api.request import ApiError
 from gateway.console.page import Page, PageRequest, Panel
 from gateway.features.dashboards.model import COLUMNS, HOUR_MS, Widget, dashboard_name, shows_device

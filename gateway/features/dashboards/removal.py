@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.api.ports import Ports
-from gateway.core.change_plan import Change, Consequence, Impact
+from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.features.dashboards.model import Dashboard, TrendView
 from gateway.features.dashboards.store import FOLDER, VIEWS_FOLDER, Folder
 

@@ -9,7 +9,7 @@ from typing import Final, Generic
 import msgspec
 
 from gateway.api.ports import Ports
-from gateway.core.shared_state import Absence, Entries, Replacement, SharedTable
+from gateway.core.pair.shared_state import Absence, Entries, Replacement, SharedTable
 from gateway.features.dashboards.model import Dashboard, TrendView
 from gateway.features.dashboards.store import FOLDER, VIEWS_FOLDER, Folder, Item, may_write_format
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from gateway.config.alarms import TagAlarm
+from gateway.config.keys.alarms import TagAlarm
 from gateway.core.alarms import Alarms
 from gateway.core.point import NUMBER_TYPES, Point, ValueType
 from gateway.features.dashboards.model import Kind, Total

@@ -14,15 +14,15 @@ from gateway.api.ports import Configuration, Ports
 from gateway.api.query_types import about
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.config.zones import load_zone
+from gateway.config.keys.zones import load_zone
+from gateway.core.aggregates.time_functions import FunctionCall
+from gateway.core.aggregates.time_spans import CALENDAR_UNITS, HOUR_S, Every
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket, Calendar, HistoryQuery
 from gateway.core.past_points import is_superseded
 from gateway.core.point import Point
 from gateway.core.quality import BAD, describe
 from gateway.core.role import Role
-from gateway.core.time_functions import FunctionCall
-from gateway.core.time_spans import CALENDAR_UNITS, HOUR_S, Every
 from gateway.features.dashboards.model import BAR_COUNTS, BarCount, DayStart, Period, TagName, Total
 from gateway.features.dashboards.tags import find_points
 from gateway.features.dashboards.units import suitable_totals, total_unit

@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.children import python_command
+from gateway.aio.host.children import python_command
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
 from gateway.features.demo.child import START_TIMEOUT_S, Child, ChildFailedError
 from gateway.features.demo.mqtt_client import Level, MqttClient

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.children import python_command
+from gateway.aio.host.children import python_command
 from gateway.core.errors import GatewayError
 from gateway.features.demo import guard
 

@@ -18,9 +18,9 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from gateway.aio.children import python_command
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run
+from gateway.aio.host.children import python_command
+from gateway.aio.host.loop import run
 from gateway.cluster.api import PATH
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.config import ClusterSection

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.children import python_command
+from gateway.aio.host.children import python_command
 from gateway.cluster.embedded.initialise import initialise_member
 from gateway.core.errors import GatewayError
 from gateway.features.demo import broker

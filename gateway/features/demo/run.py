@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from drivers.kinds import DEFAULT_DRIVER
-from gateway.aio.children import python_command
 from gateway.aio.clock import SystemClock
-from gateway.api.management.tokens import Tokens
+from gateway.aio.host.children import python_command
+from gateway.api.management.auth.tokens import Tokens
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.formatting import duration
 from gateway.core.role import Role

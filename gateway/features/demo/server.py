@@ -15,11 +15,11 @@ from typing import Final
 import click
 
 from drivers.kinds import DEFAULT_DRIVER
-from gateway.aio import loop as event_loop
-from gateway.aio.process import on_stop_signal
-from gateway.client.plant import Plant
+from gateway.aio.host import loop as event_loop
+from gateway.aio.host.process import on_stop_signal
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.plugin import ServedPlant
+from gateway.kit.simulate.plant import Plant
 from gateway.pipeline.plan.plugins import load_driver_part
 from gateway.terminal.text import echo
 

@@ -1,4 +1,4 @@
 """Stores, routes and delivers documents: messages, resources and images.
 
-Start with `feature`, then `service`; `store` keeps them on disk.
+Start with `feature`, then `service`; `storage.store` keeps them on disk.
 """

@@ -13,11 +13,11 @@ from typing import (
 
 import msgspec
 
-from gateway.core.document import ShownPart
+from gateway.core.documents.document import ShownPart
 from gateway.core.errors import GatewayError
 from gateway.disk.record import Position
-from gateway.features.documents.resending.decisions import NO_OVERRIDES, Decision, Overrides
-from gateway.features.documents.search import DocumentQuery, State
+from gateway.features.documents.storage.decisions import NO_OVERRIDES, Decision, Overrides
+from gateway.features.documents.storage.search import DocumentQuery, State
 
 PATH: Final = "/v1/documents"
 LIST: Final = f"{PATH}/list"

@@ -6,7 +6,7 @@ import msgspec
 
 from gateway.api.ports import Ports
 from gateway.config.document_models import DocumentsSpec
-from gateway.core.change_plan import Change, Consequence, Impact
+from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.core.formatting import format_count
 from gateway.pipeline.plan.compiled import Compiled
 

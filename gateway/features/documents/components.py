@@ -6,10 +6,16 @@ from collections.abc import Iterable, Iterator
 from typing import Protocol, runtime_checkable
 
 from gateway.core.clock import NS_PER_S
-from gateway.core.components import Component, ComponentKind, ComponentState, ListenerLoad, component_id
 from gateway.core.document_transport import DocumentSource
+from gateway.core.health.components import (
+    Component,
+    ComponentKind,
+    ComponentState,
+    ListenerLoad,
+    component_id,
+)
 from gateway.features.documents.api import DocumentQueueView
-from gateway.features.documents.router import QueueStatus
+from gateway.features.documents.delivery.router import QueueStatus
 from gateway.features.documents.views import STALLED_AFTER_S, queue_warnings, source_warning
 
 

@@ -12,8 +12,6 @@ from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator, Field
 
-from gateway.config.bounded_read import digest_of_file
-from gateway.config.document_maps import DocumentMaps
 from gateway.config.document_models import (
     ANY_FILE,
     PATIENTS,
@@ -26,26 +24,28 @@ from gateway.config.document_models import (
     SourceModel,
     Texts,
 )
-from gateway.config.documents import DocumentMap
 from gateway.config.faults import Collector, ErrorEntry, locate, validate
+from gateway.config.keys.patients import PatientsSection
 from gateway.config.kinds import DriverEndpoints, Kinds
-from gateway.config.links import kind_of, resolve_file_paths
+from gateway.config.mapfiles.document_maps import DocumentMaps
+from gateway.config.mapfiles.documents import DocumentMap
 from gateway.config.model import Model
-from gateway.config.patients import PatientsSection
-from gateway.config.reading import Reading
-from gateway.config.scalars import choice, format_choices, format_value
+from gateway.config.parsing.bounded_read import digest_of_file
+from gateway.config.parsing.scalars import choice, format_choices, format_value
+from gateway.config.parsing.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, to_python
+from gateway.config.resolve.links import kind_of, resolve_file_paths
+from gateway.config.resolve.reading import Reading
 from gateway.config.site import UplinkSpec
-from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, to_python
 from gateway.config.values import NAME_EXPECTED, Duration, Size, is_name
 from gateway.config.values import fault as value_fault
-from gateway.core.document_envelope import ENVELOPE_PATHS
-from gateway.core.document_paths import compile_field_path
+from gateway.core.documents.document_envelope import ENVELOPE_PATHS
+from gateway.core.documents.document_paths import compile_field_path
+from gateway.core.documents.orders import OrderKind
+from gateway.core.documents.patients import AdmissionKind
 from gateway.core.errors import split_found_expected
-from gateway.core.orders import OrderKind
-from gateway.core.patients import AdmissionKind
-from gateway.features.documents.edit_checks import check_edits, read_tables, table_files
-from gateway.features.documents.envelope_checks import envelope_errors
-from gateway.features.documents.quality_warnings import warn_of_missing_quality
+from gateway.features.documents.checks.edit_checks import check_edits, read_tables, table_files
+from gateway.features.documents.checks.envelope_checks import envelope_errors
+from gateway.features.documents.checks.quality_warnings import warn_of_missing_quality
 
 _ADDRESS: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S+", re.ASCII)
 

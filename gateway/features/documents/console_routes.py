@@ -13,7 +13,7 @@ from gateway.api.ports import Ports
 from gateway.api.query import WHY_CHARACTERS_MAX
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.config.time_parsing import parse_time_ns
+from gateway.config.keys.time_parsing import parse_time_ns
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.role import Role
@@ -34,8 +34,8 @@ from gateway.features.documents.api import (
 from gateway.features.documents.history import DocumentHistory
 from gateway.features.documents.operations import DocumentNotFoundError
 from gateway.features.documents.records import id_text, parse_id
-from gateway.features.documents.resending.decisions import NO_OVERRIDES, Overrides
-from gateway.features.documents.search import DocumentQuery
+from gateway.features.documents.storage.decisions import NO_OVERRIDES, Overrides
+from gateway.features.documents.storage.search import DocumentQuery
 
 T = TypeVar("T")
 

@@ -9,10 +9,8 @@ from functools import partial
 from types import MappingProxyType
 from typing import Final, TypeAlias
 
-from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import PATIENTS, UPLINK, DestinationModel, EndpointSpec, SourceModel
-from gateway.core.document import Document
-from gateway.core.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.document_transport import (
     ArchivedContent,
     ArchivedDocument,
@@ -26,21 +24,23 @@ from gateway.core.document_transport import (
     RejectingSource,
     RejectionStoringDestination,
 )
+from gateway.core.documents.document import Document
+from gateway.core.documents.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.poison import isolated
 from gateway.disk.record import Position
 from gateway.features.documents.acknowledgements import apply_acknowledgement
 from gateway.features.documents.api import DocumentRefusal
-from gateway.features.documents.edited_delivery import EditedDelivery
+from gateway.features.documents.delivery.edited_delivery import EditedDelivery
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.split_files import FileSplitter, Origin
 from gateway.features.documents.fields import FieldReader, sanitise_label
-from gateway.features.documents.queue import Delivery
 from gateway.features.documents.records import LANE, TAKEN_OVER, StoredDocument, id_text, parse_id
 from gateway.features.documents.repair.reporting import ReportingDestination
-from gateway.features.documents.repetitions import OBJECT_ID
-from gateway.features.documents.resending.decisions import CORRECTS
 from gateway.features.documents.route_translations import DocumentTranslations, PartialDelivery
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.split_files import FileSplitter, Origin
+from gateway.features.documents.storage.decisions import CORRECTS
+from gateway.features.documents.storage.queue import Delivery
+from gateway.features.documents.storage.repetitions import OBJECT_ID
 from gateway.features.documents.translation import NO_MAP, Translation
 from gateway.pipeline.plan.plugins import load_destination_factory, load_source_factory
 

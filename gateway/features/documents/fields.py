@@ -7,16 +7,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from gateway.core.document import (
+from gateway.core.documents.document import (
     DOCUMENT_BYTES_MAX,
     AttachingKind,
     Document,
     DocumentKind,
     HeadedKind,
 )
-from gateway.core.document_envelope import ENVELOPE_PATHS
-from gateway.core.document_head import load_head
-from gateway.core.document_paths import compile_field_path
+from gateway.core.documents.document_envelope import ENVELOPE_PATHS
+from gateway.core.documents.document_head import load_head
+from gateway.core.documents.document_paths import compile_field_path
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
 

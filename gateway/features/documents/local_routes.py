@@ -31,7 +31,7 @@ from gateway.api.query import (
 )
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
-from gateway.config.time_parsing import parse_time_ns
+from gateway.config.keys.time_parsing import parse_time_ns
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.role import Role
 from gateway.features.documents.api import (
@@ -50,8 +50,8 @@ from gateway.features.documents.api import (
     DocumentsView,
 )
 from gateway.features.documents.records import parse_id
-from gateway.features.documents.resending.decisions import Overrides
-from gateway.features.documents.search import DocumentQuery, State
+from gateway.features.documents.storage.decisions import Overrides
+from gateway.features.documents.storage.search import DocumentQuery, State
 
 _RESEND_FLAGS: Final = ("preview", "ignore_routes", "allow_outdated", "with_later_versions")
 _SINGLE_VALUED: Final = frozenset(

@@ -9,14 +9,13 @@ from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
-from gateway.core.document import DOCUMENT_BYTES_MAX, Document
+from gateway.core.documents.document import DOCUMENT_BYTES_MAX, Document
 from gateway.core.errors import GatewayError, StorageFull
 from gateway.disk.record import Position
-from gateway.features.documents.catalogue import DocumentCatalogue
-from gateway.features.documents.commit_wait import wait_readable
-from gateway.features.documents.queue import Delivery, DocumentQueue
+from gateway.features.documents.delivery.commit_wait import wait_readable
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE, REFUSED, StoredDocument, id_text
-from gateway.features.documents.resending.decisions import NO_OVERRIDES, Overrides, Resent
 from gateway.features.documents.resending.gate import BATCH_MAX, Gate, UnknownEditError
 from gateway.features.documents.resending.reading import (
     entry_of,
@@ -24,10 +23,11 @@ from gateway.features.documents.resending.reading import (
     position_before,
 )
 from gateway.features.documents.resending.routing import ResendRules
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.search import DocumentMatch, DocumentQuery, ReadFields, matching
-from gateway.features.documents.sender import wait_committed
-from gateway.features.documents.spool import Spool
+from gateway.features.documents.storage.catalogue import DocumentCatalogue
+from gateway.features.documents.storage.decisions import NO_OVERRIDES, Overrides, Resent
+from gateway.features.documents.storage.queue import Delivery, DocumentQueue
+from gateway.features.documents.storage.search import DocumentMatch, DocumentQuery, ReadFields, matching
+from gateway.features.documents.storage.spool import Spool
 
 T = TypeVar("T")
 

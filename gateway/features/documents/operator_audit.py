@@ -18,8 +18,8 @@ from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.features.documents.api import ContentRequest, DocumentRequest
 from gateway.features.documents.records import id_text
-from gateway.features.documents.resending.decisions import Decision
-from gateway.features.documents.search import DocumentQuery
+from gateway.features.documents.storage.decisions import Decision
+from gateway.features.documents.storage.search import DocumentQuery
 
 
 class DocumentAuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.decoding import DECODE_ERRORS
-from gateway.core.document import DocumentKind, ReadableKind, ShownField, ShownPart
+from gateway.core.documents.document import DocumentKind, ReadableKind, ShownField, ShownPart
+from gateway.core.encoding.decoding import DECODE_ERRORS
 
 # Limit (Console): Characters shown for one field of a document.
 # Beyond: The text is truncated, and its length is shown.

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.batch import Batch
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.core.errors import ConfigError
 from gateway.core.point import Layout, Point, Priority, ValueType
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, GOOD, UNCERTAIN

@@ -11,10 +11,10 @@ from typing import Final
 import msgspec
 
 from gateway.config.document_models import DocumentsSpec
-from gateway.core.document import DOCUMENT_BYTES_MAX, Document, DocumentKind, HeadedKind
-from gateway.core.document_editing import Content
-from gateway.core.document_envelope import ENVELOPE_PATHS, envelope_of
-from gateway.core.document_paths import compile_field_path
+from gateway.core.documents.document import DOCUMENT_BYTES_MAX, Document, DocumentKind, HeadedKind
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.document_envelope import ENVELOPE_PATHS, envelope_of
+from gateway.core.documents.document_paths import compile_field_path
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.record import Position
 from gateway.features.documents.api import (
@@ -29,19 +29,19 @@ from gateway.features.documents.api import (
     DocumentsDone,
     DocumentsView,
 )
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.missed.catch_up import MissedDocuments
 from gateway.features.documents.operations import DocumentOperationError, DocumentOperations, Load
 from gateway.features.documents.operator_audit import DocumentAudit
 from gateway.features.documents.readable import Readable, readable
 from gateway.features.documents.records import StoredDocument, id_text
-from gateway.features.documents.resending.decisions import BY_ID
 from gateway.features.documents.resending.routing import ResendRules, StoredRouter
 from gateway.features.documents.route_translations import DocumentTranslations
-from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import routes_of
-from gateway.features.documents.search import DocumentQuery
-from gateway.features.documents.spool import Spool
+from gateway.features.documents.storage.decisions import BY_ID
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.features.documents.storage.spool import Spool
 from gateway.features.documents.views import document_view, list_view
 
 DOWNLOADS_MAX: Final = 1000  # concurrent downloads of originals that are tracked

@@ -12,26 +12,31 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.change.known_changes import KnownChanges, read_known_changes
 from gateway.core.clock import Clock
-from gateway.core.document import DocumentKind
+from gateway.core.documents.document import DocumentKind
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import DOCUMENT_ROUTING, DOCUMENTS
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE
-from gateway.features.documents.renamed import move_back
-from gateway.features.documents.rerouting import Rerouting
+from gateway.features.documents.rerouted.renamed import move_back
+from gateway.features.documents.rerouted.rerouting import Rerouting
+from gateway.features.documents.rerouted.routing_history import (
+    Routing,
+    RoutingHistory,
+    RoutingStep,
+    plan_transition,
+)
+from gateway.features.documents.rerouted.takeover import import_queues
 from gateway.features.documents.resending.gate import Gate
 from gateway.features.documents.resending.routing import ResendRules, RouteStored
 from gateway.features.documents.route_edits import RouteEdits
-from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
-from gateway.features.documents.routing_history import Routing, RoutingHistory, RoutingStep, plan_transition
-from gateway.features.documents.sender import wait_committed
-from gateway.features.documents.store import Destination
-from gateway.features.documents.takeover import import_queues
+from gateway.features.documents.storage.store import Destination
 
 _log = logging.getLogger("gateway.documents")
 

@@ -11,9 +11,9 @@ from functools import cache, partial
 from typing import Final, NamedTuple
 
 from gateway.config.document_models import DocumentsSpec
-from gateway.core.document import Document, DocumentKind
-from gateway.core.document_editing import Content, EditableKind
-from gateway.core.document_paths import DocumentFilter
+from gateway.core.documents.document import Document, DocumentKind
+from gateway.core.documents.document_editing import Content, EditableKind
+from gateway.core.documents.document_paths import DocumentFilter
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.routes import routes_of
 from gateway.features.documents.translation import EDIT_REMOVED, NO_MAP, Translation, map_name, read_head

@@ -9,17 +9,17 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.cancellation import CancelledAfterStoring
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.cancellation import CancelledAfterStoring
+from gateway.aio.tasks.threads import Worker
 from gateway.config.document_edits import EditStep
 from gateway.config.document_models import DocumentsSpec
-from gateway.core.document import Document, DocumentKind, DocumentTooLargeError
-from gateway.core.document_editing import Content
 from gateway.core.document_transport import (
     ConfirmationFollows,
     OutgoingDocument,
 )
-from gateway.core.patients import AssignedPatients
+from gateway.core.documents.document import Document, DocumentKind, DocumentTooLargeError
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.patients import AssignedPatients
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.records import StoredDocument, id_text
 from gateway.features.documents.route_edits import RouteEdits
@@ -35,8 +35,8 @@ from gateway.features.documents.translation import (
 )
 from gateway.pipeline.edit.consistency import may_write
 from gateway.pipeline.plan.documents import document_translator
-from gateway.pipeline.translate.document import DocumentTranslator
-from gateway.pipeline.translate.document_spec import DocumentSpec
+from gateway.pipeline.translate.documents.document import DocumentTranslator
+from gateway.pipeline.translate.documents.document_spec import DocumentSpec
 
 _NO_ROUTES: Final = DocumentsSpec(keep_ns=0, max_bytes=0, sources={}, destinations={}, routes=())
 

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable, Mapping
 import msgspec
 
 from gateway.config.document_models import DocumentRoute, DocumentsSpec
-from gateway.core.document_paths import DocumentFilter
+from gateway.core.documents.document_paths import DocumentFilter
 from gateway.core.errors import ConfigError
-from gateway.core.pattern import Where
+from gateway.core.matching.pattern import Where
 from gateway.features.documents.translation import NO_MAP, Translation, edited_map
 
 

@@ -8,23 +8,23 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.api.ports import Configuration, Ports, UplinkMessages
 from gateway.config.document_models import PATIENTS, UPLINK, DocumentsSpec, EndpointSpec, SourceModel
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.components import Component
-from gateway.core.document import DocumentKind, IndexedKind
 from gateway.core.document_transport import (
     CountingTransport,
     DocumentDestination,
     DocumentIntake,
     ParsingDestination,
 )
+from gateway.core.documents.document import DocumentKind, IndexedKind
 from gateway.core.driver import KeepsFiles
 from gateway.core.errors import StorageError
 from gateway.core.formatting import format_count
-from gateway.core.metrics import Family
+from gateway.core.health.components import Component
+from gateway.core.health.metrics import Family
 from gateway.core.probation import ObservesProbation, Probation
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import RunInThread
@@ -40,13 +40,13 @@ from gateway.features.documents.api import (
     DocumentsView,
 )
 from gateway.features.documents.components import destination_component, source_components
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.endpoints import Publish, RunningDestination, RunningSource
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.metrics import document_families
 from gateway.features.documents.missed.relocation import run_relocations
 from gateway.features.documents.operator_audit import DocumentAudit
 from gateway.features.documents.patients.service import AssignedDevices
-from gateway.features.documents.queue import DocumentQueue
 from gateway.features.documents.repair.requests import RepairRequests
 from gateway.features.documents.requests import DocumentRequests
 from gateway.features.documents.resending.finishing import run_finishing
@@ -54,10 +54,10 @@ from gateway.features.documents.resending.routing import StoredRouter
 from gateway.features.documents.rollback import DocumentRollback, Routed, journal_to_import
 from gateway.features.documents.route_edits import RouteEdits
 from gateway.features.documents.route_translations import DocumentTranslations
-from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import routed_paths, routes_of
-from gateway.features.documents.search import DocumentQuery
-from gateway.features.documents.store import Destination, DocumentSettings
+from gateway.features.documents.storage.queue import DocumentQueue
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.features.documents.storage.store import Destination, DocumentSettings
 from gateway.features.documents.transfer_audit import AuditTrail
 from gateway.features.documents.views import queue_view, warnings_of
 from gateway.pipeline.plan.document_kinds import DocumentKinds

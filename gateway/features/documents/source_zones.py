@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from gateway.config.document_models import EndpointSpec, SourceModel
-from gateway.pipeline.translate.document_zone import SourceZone
+from gateway.pipeline.translate.documents.document_zone import SourceZone
 
 _log = logging.getLogger("gateway.documents")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.disk.record import Position
 from gateway.features.documents.records import StoredDocument
 

@@ -18,19 +18,19 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.core.clock import Clock
-from gateway.core.document import Document
-from gateway.core.document_envelope import SENDER_ADDRESS
+from gateway.core.documents.document import Document
+from gateway.core.documents.document_envelope import SENDER_ADDRESS
 from gateway.core.errors import StorageError, StorageFull
 from gateway.core.formatting import rfc3339
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
 from gateway.disk.state_directory import AUDIT_RESERVE
-from gateway.features.documents.disk_reserve import DiskReserve
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.records import LANE, StoredDocument, id_text, parse_id
-from gateway.features.documents.router import DocumentService
+from gateway.features.documents.storage.disk_reserve import DiskReserve
 
 _log = logging.getLogger("gateway.documents")
 

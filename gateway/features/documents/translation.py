@@ -10,14 +10,14 @@ from typing import Final, NamedTuple
 import msgspec
 
 from gateway.config.document_models import ANY_FILE
-from gateway.core.document import DOCUMENT_BYTES_MAX, AttachingKind, Document, HeadedKind
-from gateway.core.document_editing import Content
-from gateway.core.document_head import load_head
+from gateway.core.documents.document import DOCUMENT_BYTES_MAX, AttachingKind, Document, HeadedKind
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.document_head import load_head
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
 from gateway.pipeline.edit.run import Part, digest_of
-from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessage
-from gateway.pipeline.translate.document_zone import NO_ZONE, SourceZone
+from gateway.pipeline.translate.documents.document import DocumentTranslator, WrittenMessage
+from gateway.pipeline.translate.documents.document_zone import NO_ZONE, SourceZone
 
 NO_MAP: Final = ""  # the map name that stands for the unmodified document
 # The map name that stands for the edited document. No map can have it, so a version of the gateway without

@@ -14,9 +14,9 @@ from gateway.features.documents.api import (
     OutcomeView,
     QueueState,
 )
+from gateway.features.documents.delivery.router import QueueStatus
 from gateway.features.documents.records import id_text
-from gateway.features.documents.router import QueueStatus
-from gateway.features.documents.search import DocumentMatch, Outcome
+from gateway.features.documents.storage.search import DocumentMatch, Outcome
 from gateway.features.documents.translation import EDITED, map_name
 
 STALLED_AFTER_S: Final = 60.0  # a queue is reported only after it has stalled for this long

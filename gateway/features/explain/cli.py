@@ -123,7 +123,7 @@ def from_files(site: Path, request: ExplainRequest) -> Explanation:
     from gateway.config.load import load
     from gateway.features.explain.guide import ValueTracer
     from gateway.pipeline.plan.compiled import compile_site
-    from gateway.pipeline.plan.dry_run import DryRun
+    from gateway.pipeline.plan.estimates.dry_run import DryRun
     from gateway.pipeline.plan.kinds import kinds
     from gateway.pipeline.plan.rules import RuleCompiler
 
@@ -279,7 +279,7 @@ def show_what_if(assignments: Sequence[str], *, config: Path | None, url: str) -
 
 
 def _parse_assignment(assignment: str, points: Mapping[str, Point]) -> tuple[str, Value]:
-    from gateway.config.scalars import choice
+    from gateway.config.parsing.scalars import choice
     from gateway.pipeline.translate.command_value import value_from_text
 
     tag, equals, text = assignment.partition("=")

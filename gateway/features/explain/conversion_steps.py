@@ -5,7 +5,7 @@ from __future__ import annotations
 from gateway.core.explain_steps import Read, Step
 from gateway.core.point import Value
 from gateway.core.quality import INVALID
-from gateway.core.raw_conversion import RawConversion
+from gateway.core.values.raw_conversion import RawConversion
 from gateway.pipeline.plan.descriptions import display_value
 
 

@@ -10,9 +10,9 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from gateway.config.scalars import choice
+from gateway.config.parsing.scalars import choice
 from gateway.config.site import PublishRule, TagSpec
-from gateway.config.virtual import SuppliedTag, VirtualTag
+from gateway.config.tags.virtual import SuppliedTag, VirtualTag
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkDriver
@@ -26,15 +26,15 @@ from gateway.features.explain.downstream import downstream_steps
 from gateway.features.explain.payloads import ExplainRequest, Explanation, Message
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.commands.rules import command_spec
-from gateway.pipeline.flow import unsynchronised
-from gateway.pipeline.flow.report import PointReportState, deadband_of
+from gateway.pipeline.flow.reporting.report import PointReportState, deadband_of
+from gateway.pipeline.flow.times import unsynchronised
 from gateway.pipeline.flow.uplink import CustomMessages, Routes
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.descriptions import describe_reporting, describe_write_limits, display_value
 from gateway.pipeline.plan.plugins import driver_plugin
 from gateway.pipeline.plan.subscriptions import rule_subscription, stream_name, to_report_policy
-from gateway.pipeline.translate.command import ParsedCommand
 from gateway.pipeline.translate.command_value import value_from_text
+from gateway.pipeline.translate.commands.command import ParsedCommand
 from gateway.pipeline.translate.match import Match, select
 from gateway.pipeline.translate.payload import label_of, sanitise
 
@@ -208,7 +208,7 @@ class ValueTracer:
                     yield Step(name="tag", how=needed.tag, value=value)
                 if virtual.detector is not None:
                     # imported only for sites with detectors
-                    from gateway.pipeline.flow.detection import describe_learning
+                    from gateway.pipeline.flow.calculated.detection import describe_learning
 
                     if description := describe_learning(virtual.detector):
                         yield Step(name="learns", how=description)

@@ -17,9 +17,9 @@ from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.report import PointReportState
+from gateway.pipeline.flow.reporting.report import PointReportState
 from gateway.pipeline.plan.rules import RuleCompiler
-from gateway.pipeline.translate.command import ParsedCommand
+from gateway.pipeline.translate.commands.command import ParsedCommand
 
 ISSUER: Final = "explain"
 

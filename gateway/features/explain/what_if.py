@@ -10,8 +10,8 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.point import INTERNAL_PREFIX, Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality
-from gateway.pipeline.flow.virtual import VirtualTags
-from gateway.pipeline.flow.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.calculated.virtual import VirtualTags
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.windows.plan import WindowPlan
 
 ValueAndQuality: TypeAlias = tuple[Value, Quality]

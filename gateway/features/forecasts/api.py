@@ -18,7 +18,7 @@ from gateway.api.query import (
 )
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
-from gateway.config.time_parsing import parse_length_ns
+from gateway.config.keys.time_parsing import parse_length_ns
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
 

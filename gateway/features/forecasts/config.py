@@ -9,8 +9,8 @@ from pydantic import Field
 
 from gateway.config.faults import locate
 from gateway.config.model import Model, Name
-from gateway.config.reading import Reading
-from gateway.config.topics import TopicUse
+from gateway.config.resolve.reading import Reading
+from gateway.config.resolve.topics import TopicUse
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 

@@ -16,14 +16,15 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from gateway.aio.children import python_command
-from gateway.aio.threads import Worker
+from gateway.aio.host.children import python_command
+from gateway.aio.tasks.threads import Worker
 from gateway.api.ports import Ports, UplinkMessages
 from gateway.api.topics import UplinkTopics, to_service
 from gateway.config.site import Site
 from gateway.config.values import duration_text
+from gateway.core.aggregates.time_spans import DAY_S
 from gateway.core.clock import NS_PER_S
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, Page
@@ -31,7 +32,6 @@ from gateway.core.point import Point, ValueType
 from gateway.core.service import Service
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
-from gateway.core.time_spans import DAY_S
 from gateway.features.forecasts.api import Advice, ClassAdvice, ClassRequest, SeriesAdvice, SeriesRequest
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.pipeline.flow.uplink import CommandMessage

@@ -9,8 +9,8 @@ import msgspec
 from pydantic import Field
 
 from gateway.config.form_hints import FormHints
+from gateway.config.keys.publish import Patterns
 from gateway.config.model import Model, Name
-from gateway.config.publish import Patterns
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 

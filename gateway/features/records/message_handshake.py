@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause
 from gateway.features.records.fresh_read import Sample

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S
 from gateway.core.formatting import first_few

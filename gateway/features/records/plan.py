@@ -7,9 +7,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.config.field_points import FieldPoints
+from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.site import Site
-from gateway.core.layout_index import LayoutIndex
+from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
 from gateway.features.records.config import RecordSpec, RecordsSpec
 from gateway.pipeline.plan.compiled import Compiled

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.components import Component, ComponentKind, ComponentState
+from gateway.core.health.components import Component, ComponentKind, ComponentState
 
 LOSS_SHOWN_NS: Final = 300 * NS_PER_S  # long enough for a system alarm and for monitoring to notice
 LOG_AGAIN_NS: Final = 10 * NS_PER_S  # minimum interval between equal warnings

@@ -9,14 +9,14 @@ import msgspec
 
 from gateway.config.faults import locate, validate
 from gateway.config.model import PLACEHOLDERS
-from gateway.config.reading import Reading
-from gateway.config.scalars import choice, format_value
+from gateway.config.parsing.scalars import choice, format_value
+from gateway.config.parsing.tree import Node, Sequence, to_python
+from gateway.config.resolve.reading import Reading
+from gateway.config.resolve.supplied import Supply, SupplyInput
 from gateway.config.site import DeviceSpec, PublishRule, TagSpec
-from gateway.config.supplied import Supply, SupplyInput
-from gateway.config.tree import Node, Sequence, to_python
-from gateway.config.virtual import SuppliedTag, VirtualDevice, VirtualTag
+from gateway.config.tags.virtual import SuppliedTag, VirtualDevice, VirtualTag
 from gateway.core.errors import PathPart
-from gateway.core.pattern import EXCLUDE
+from gateway.core.matching.pattern import EXCLUDE
 from gateway.core.point import Priority, ValueType
 from gateway.features.records.config import (
     RECORDS_MAX,

@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
-from gateway.aio.supervisor import Supervisor
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.ports import Devices, Ports
 from gateway.core.command import CommandResult
-from gateway.core.components import Component
-from gateway.core.duty import Output, OutputGate
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.components import Component
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.ordered_set import OrderedSet
+from gateway.core.pair.duty import Output, OutputGate
 from gateway.core.point import Value
 from gateway.features.records.feature import TRIGGERS
 from gateway.features.records.message_handshake import MessageHandshake

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.errors import StorageError
 from gateway.core.ports import Receipt
 from gateway.disk.atomic_file import AtomicFile

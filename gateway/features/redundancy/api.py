@@ -9,8 +9,8 @@ from typing import Final, TypeVar
 from gateway.api.ports import Ports
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.core.duty import Duty, OutputGate
 from gateway.core.errors import GatewayError
+from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.role import Role
 from gateway.features.redundancy.views import ActiveView, ForceRequest, PairControl, PairView, SwitchRequest
 

@@ -9,12 +9,12 @@ import msgspec
 from pydantic import Field
 
 from gateway.cluster.config import ClusterSection
+from gateway.config.keys.networks import is_local
 from gateway.config.model import Model, Name
-from gateway.config.networks import is_local
-from gateway.config.reading import Reading
+from gateway.config.resolve.reading import Reading
 from gateway.config.values import Duration
 from gateway.core.errors import Problem
-from gateway.core.pair_identity import PairIdentity
+from gateway.core.pair.pair_identity import PairIdentity
 
 MEMBERS_MIN: Final = 3
 ELECTIONS_PER_LEASE_MIN: Final = 4  # with a shorter lease, losing the consensus leader would end the role

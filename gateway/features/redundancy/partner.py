@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.environment import current_environment
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError, RemoteProtocolError
 from gateway.core.tasks import Launch
 

@@ -10,8 +10,8 @@ import msgspec
 from gateway.api.ports import Ports
 from gateway.cluster.embedded.shared_store import TIMEOUT_S, SharedStore
 from gateway.cluster.wire.commands import Check, Delete, Put
-from gateway.core.duty import OutputGate
 from gateway.core.errors import GatewayError
+from gateway.core.pair.duty import OutputGate
 from gateway.core.service import Part
 from gateway.features.redundancy.config import PairSpec
 from gateway.features.redundancy.partner import Partner

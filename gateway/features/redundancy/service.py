@@ -12,11 +12,11 @@ from gateway.cluster.embedded.shared_store import SharedStore
 from gateway.cluster.service import ClusterMember
 from gateway.core.bounded import Level
 from gateway.core.clock import NS_PER_S
-from gateway.core.components import Component, ComponentKind, ComponentState
-from gateway.core.duty import Duty, OutputGate
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import first_few
-from gateway.core.metrics import Family
+from gateway.core.health.components import Component, ComponentKind, ComponentState
+from gateway.core.health.metrics import Family
+from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.service import Service, ServiceHealth
 from gateway.features.redundancy.config import PairSpec
 from gateway.features.redundancy.configuration.part import ConfigurationPart

@@ -13,7 +13,7 @@ import pydantic
 from gateway.cluster import certificates
 from gateway.cluster.config import cluster_name
 from gateway.cluster.incoming import member_dns_name
-from gateway.config.networks import is_local
+from gateway.config.keys.networks import is_local
 from gateway.config.values import Host, HostPort
 from gateway.core.errors import GatewayError
 

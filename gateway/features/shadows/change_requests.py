@@ -12,7 +12,7 @@ from gateway.api.handlers import (
     not_allowed,
     not_served,
 )
-from gateway.api.management.configuration_files import ConfigurationFiles
+from gateway.api.management.editor.configuration_files import ConfigurationFiles
 from gateway.api.ports import Configuration, Ports
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route

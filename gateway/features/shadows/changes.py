@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from gateway.api.ports import Ports
-from gateway.core.change_plan import Change, Consequence, Impact
-from gateway.core.write_meaning import WriteMeaning, meaning_change
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.changes.write_meaning import WriteMeaning, meaning_change
 from gateway.pipeline.plan.compiled import Compiled
 
 

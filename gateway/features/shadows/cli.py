@@ -231,7 +231,7 @@ def _poll_progress(progress: ChangeProgress, state: Path) -> Iterator[str]:
 def _validated_config_dir(config: Path, state: Path, staged: Mapping[str, bytes]) -> Path:
     from gateway.config.files import main_file
     from gateway.features.shadows.configuration import STAGED_ERRORS
-    from gateway.pipeline.plan.config_dry_run import dry_run_config
+    from gateway.pipeline.plan.trial.config_dry_run import dry_run_config
 
     config_dir = main_file(config).parent
     tried = dry_run_config(

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.backoff import backoff_delay
-from gateway.core.conflict_resolution import is_same
+from gateway.core.crdt.conflict_resolution import is_same
+from gateway.core.timing.backoff import backoff_delay
 from gateway.features.shadows.cloud_protocols import CloudProtocol, Event, Patch, Section, Snapshot, Status
 from gateway.features.shadows.cloud_shadow import CloudShadow
 from gateway.features.shadows.shadow import Shadow

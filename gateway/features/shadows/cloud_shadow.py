@@ -13,9 +13,9 @@ from typing import Any, Final
 import msgspec
 
 from gateway.config.values import NAME_SIZE_MAX
-from gateway.core.conflict_resolution import CLOUD_SITE_PREFIX, is_gateway, is_same
+from gateway.core.crdt.conflict_resolution import CLOUD_SITE_PREFIX, is_gateway, is_same
+from gateway.core.crdt.replica import Change
 from gateway.core.point import ValueType
-from gateway.core.replica import Change
 from gateway.features.shadows.cloud_protocols import TWIN_INTEGERS, CloudProtocol, Section
 from gateway.features.shadows.meanings import KNOWN
 from gateway.features.shadows.shadow import Shadow

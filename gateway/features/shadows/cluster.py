@@ -23,8 +23,8 @@ from gateway.cluster.api import (
     WatchRequest,
 )
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
+from gateway.core.crdt.replica import ReplicaUpdate, VersionVector
 from gateway.core.errors import GatewayError
-from gateway.core.replica import ReplicaUpdate, VersionVector
 from gateway.core.tasks import Launch
 from gateway.features.shadows.messages import ShadowMessageError, decode, encode_update
 from gateway.features.shadows.other_side import PeerSync

@@ -8,16 +8,16 @@ from typing import Annotated, Final, Literal
 import msgspec
 from pydantic import Field
 
-from gateway.cluster.cache.config import CacheSection
 from gateway.cluster.config import ClusterSection
+from gateway.cluster.settings.cache import CacheSection
 from gateway.config.faults import locate
+from gateway.config.keys.publish import Patterns
 from gateway.config.model import Model, Name
-from gateway.config.publish import Patterns
-from gateway.config.reading import Reading
-from gateway.config.scalars import choice, clip, format_choices, format_value
+from gateway.config.parsing.scalars import choice, clip, format_choices, format_value
+from gateway.config.parsing.tree import FilePosition, Node
+from gateway.config.resolve.reading import Reading
+from gateway.config.resolve.topics import TopicUse, render_topic
 from gateway.config.site import DeviceSpec, Site, TagSpec, UplinkSpec
-from gateway.config.topics import TopicUse, render_topic
-from gateway.config.tree import FilePosition, Node
 from gateway.config.values import Duration, Text
 from gateway.core.errors import PathPart, Problem
 from gateway.core.point import NUMBER_TYPES, Point, ValueType

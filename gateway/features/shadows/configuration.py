@@ -14,9 +14,9 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
+from gateway.config.editing.yaml_files import file_name_error, yaml_files
 from gateway.config.kinds import Kinds
-from gateway.config.yaml_files import file_name_error, yaml_files
-from gateway.core.conflict_resolution import (
+from gateway.core.crdt.conflict_resolution import (
     CLOUD_SITE_PREFIX,
     BothChanged,
     ResolvedValue,
@@ -24,8 +24,8 @@ from gateway.core.conflict_resolution import (
     read,
     write,
 )
+from gateway.core.crdt.replica import ReplicaUpdate
 from gateway.core.errors import StorageError
-from gateway.core.replica import ReplicaUpdate
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.file_set import PENDING_CONFIRMATION, FileSet

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.change_plan import Plan
+from gateway.core.changes.change_plan import Plan
 
 PATH: Final = "/v1/configuration/change"
 """POST `?timeout_s=60&anyway=false` applies the staged files. GET `?applied_ms=…` returns the progress."""

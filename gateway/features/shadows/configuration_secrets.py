@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.config.kinds import Kinds
-from gateway.config.secret_placeholders import SecretPlaceholders
+from gateway.config.secrets.secret_placeholders import SecretPlaceholders
 from gateway.core.errors import ConfigError, StorageError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem

@@ -9,9 +9,9 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.core.conflict_resolution import ResolvedValue, choices_by_name
+from gateway.core.crdt.conflict_resolution import ResolvedValue, choices_by_name
+from gateway.core.crdt.replica import Change
 from gateway.core.errors import StorageError
-from gateway.core.replica import Change
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
 

@@ -9,13 +9,13 @@ from typing import Final
 from gateway.core.batch import Batch, Cause
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival, Command, CommandResult
-from gateway.core.conflict_resolution import CLOUD_SITE_PREFIX
+from gateway.core.crdt.conflict_resolution import CLOUD_SITE_PREFIX
+from gateway.core.crdt.replica import ReplicaUpdate
 from gateway.core.formatting import duration
 from gateway.core.quality import Quality
-from gateway.core.replica import ReplicaUpdate
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
-from gateway.core.written_values import WrittenValues
+from gateway.core.values.written_values import WrittenValues
 from gateway.features.shadows.messages import DesiredChange, ShadowMessageError
 from gateway.features.shadows.other_side import PeerSync
 from gateway.features.shadows.owners import DeviceReplicas

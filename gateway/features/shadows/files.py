@@ -8,10 +8,10 @@ from typing import Any
 
 import msgspec
 
-from gateway.config.inline_secrets import find_secrets
+from gateway.config.editing.yaml_files import SUFFIXES
 from gateway.config.kinds import Kinds
-from gateway.config.secret_placeholders import is_placeholder
-from gateway.config.yaml_files import SUFFIXES
+from gateway.config.secrets.inline_secrets import find_secrets
+from gateway.config.secrets.secret_placeholders import is_placeholder
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.shadows.storage import SavedShadows

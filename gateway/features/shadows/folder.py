@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.config.values import is_name
-from gateway.core.conflict_resolution import (
+from gateway.core.crdt.conflict_resolution import (
     BothChanged,
     ResolvedValue,
     choices_by_name,
@@ -22,8 +22,8 @@ from gateway.core.conflict_resolution import (
     read_all,
     write,
 )
+from gateway.core.crdt.replica import PATH_CHARACTERS_MAX, ReplicaUpdate
 from gateway.core.errors import StorageError
-from gateway.core.replica import PATH_CHARACTERS_MAX, ReplicaUpdate
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from gateway.config.kinds import Kinds
+from gateway.core.crdt.replica import ReplicaUpdate
 from gateway.core.errors import StorageError
-from gateway.core.replica import ReplicaUpdate
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.features.shadows.api import ShadowView

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.conflict_resolution import SPLITTING_RULES, BothChanged, is_gateway, is_same, read
-from gateway.core.replica import Replica
-from gateway.core.write_meaning import WriteMeaning
+from gateway.core.changes.write_meaning import WriteMeaning
+from gateway.core.crdt.conflict_resolution import SPLITTING_RULES, BothChanged, is_gateway, is_same, read
+from gateway.core.crdt.replica import Replica
 
 KNOWN: Final = "cloud/"  # prefix of the paths with a cloud's last known desired values
 UNDATED_MS: Final = 2**53  # the time of a change until the clock is synchronised

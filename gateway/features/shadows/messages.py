@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.replica import PATH_CHARACTERS_MAX, Change, ReplicaUpdate
+from gateway.core.crdt.replica import PATH_CHARACTERS_MAX, Change, ReplicaUpdate
 from gateway.pipeline.translate.command_value import InvalidPayloadError, describe_input, parse_json
 
 PARTS: Final = ("desired", "reported", "quality", "delta", "documents")

@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.conflict_resolution import SPLITTING_RULES, BothChanged, read_all, write_unsplit
-from gateway.core.replica import Replica, ReplicaUpdate, State, VersionVector
+from gateway.core.crdt.conflict_resolution import SPLITTING_RULES, BothChanged, read_all, write_unsplit
+from gateway.core.crdt.replica import Replica, ReplicaUpdate, State, VersionVector
 from gateway.features.shadows.messages import encode_update
 
 PATHS_MAX: Final = 200  # approximate maximum number of paths in a message; the rest is sent in later ones

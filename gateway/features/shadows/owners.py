@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final
 
-from gateway.core.conflict_resolution import BothChanged, ResolvedValue, read, write
-from gateway.core.write_meaning import WriteMeaning
+from gateway.core.changes.write_meaning import WriteMeaning
+from gateway.core.crdt.conflict_resolution import BothChanged, ResolvedValue, read, write
 from gateway.features.shadows.meanings import DesiredMeanings
 from gateway.features.shadows.other_side import PeerSync, SavedSide
 from gateway.features.shadows.plan import PlannedShadow

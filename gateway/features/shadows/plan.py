@@ -7,18 +7,18 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.field_points import FieldPoints
 from gateway.config.model import uid_of
+from gateway.config.resolve.field_points import FieldPoints
+from gateway.config.resolve.write_meanings import write_meaning
 from gateway.config.site import Site
-from gateway.config.write_meanings import write_meaning
-from gateway.core.conflict_resolution import BothChanged
-from gateway.core.layout_index import LayoutIndex
+from gateway.core.crdt.conflict_resolution import BothChanged
+from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout
 from gateway.features.shadows.config import shadow_topic, shadows_of
 from gateway.features.shadows.shadow import SyncedTag
 from gateway.features.shadows.storage import Owner
 from gateway.pipeline.flow.hub import Stream
-from gateway.pipeline.flow.report import ReportPolicy
+from gateway.pipeline.flow.reporting.report import ReportPolicy
 from gateway.pipeline.plan.planners import PlanInput, Planner
 
 STREAM = "sync"

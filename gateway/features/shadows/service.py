@@ -19,16 +19,16 @@ from gateway.config.site import Site
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival
-from gateway.core.components import Component, ComponentKind, component_id
+from gateway.core.crdt.replica import ReplicaUpdate, State
 from gateway.core.errors import StorageError
 from gateway.core.explain_steps import Step
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.components import Component, ComponentKind, component_id
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.ports import LeaderElection
-from gateway.core.replica import ReplicaUpdate, State
 from gateway.core.service import ServiceHealth
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch, RunInThread
-from gateway.core.written_values import WrittenValues
+from gateway.core.values.written_values import WrittenValues
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.ownerless import Ownerless
 from gateway.features.shadows.api import ShadowSource, format_value

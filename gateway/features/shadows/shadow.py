@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.conflict_resolution import BothChanged, ResolvedValue, is_gateway, read, write
+from gateway.core.changes.write_meaning import WriteMeaning, meaning_change
+from gateway.core.crdt.conflict_resolution import BothChanged, ResolvedValue, is_gateway, read, write
+from gateway.core.crdt.replica import ReplicaUpdate
 from gateway.core.point import Point, Value
 from gateway.core.quality import GOOD, Quality, is_good, of_value
-from gateway.core.replica import ReplicaUpdate
-from gateway.core.write_meaning import WriteMeaning, meaning_change
 from gateway.features.shadows.meanings import DesiredMeanings
 from gateway.features.shadows.messages import ALL_DESIRED, DesiredChange
 from gateway.features.shadows.other_side import PeerSync

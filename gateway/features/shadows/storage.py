@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.write_meaning import WriteMeaning
+from gateway.core.changes.write_meaning import WriteMeaning
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.features.shadows.meanings import PathMeaning

@@ -14,8 +14,8 @@ from gateway.core.tasks import Launch
 from gateway.features.shadows.api import DesiredValueRequest, Shadows, ShadowView, format_value
 from gateway.features.shadows.shadow import Shadow, to_json_value
 from gateway.features.shadows.writer import DONE, Commands
-from gateway.pipeline.translate.command import ParsedCommand
 from gateway.pipeline.translate.command_value import InvalidPayloadError, value_from_json
+from gateway.pipeline.translate.commands.command import ParsedCommand
 from gateway.pipeline.translate.errors import did_you_mean
 from gateway.pipeline.translate.payload import quality_text
 

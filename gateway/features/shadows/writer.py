@@ -8,17 +8,17 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from gateway.core.backoff import backoff_delay
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival, CommandResult, Outcome, Policy, RefusalCause
-from gateway.core.conflict_resolution import is_gateway
+from gateway.core.crdt.conflict_resolution import is_gateway
 from gateway.core.formatting import duration
 from gateway.core.point import Value
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
-from gateway.core.written_values import WrittenValues
+from gateway.core.timing.backoff import backoff_delay
+from gateway.core.values.written_values import WrittenValues
 from gateway.features.shadows.shadow import PendingDesired, Shadow, SyncedTag, to_json_value
-from gateway.pipeline.translate.command import ParsedCommand
+from gateway.pipeline.translate.commands.command import ParsedCommand
 
 DONE: Final = frozenset({Outcome.SENT, Outcome.VERIFIED})
 TRANSIENT_CAUSES: Final = frozenset(

@@ -8,7 +8,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from gateway.aio.process import run_process
+from gateway.aio.host.process import run_process
 from gateway.fleet.agent.process import run_agent
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations

@@ -15,9 +15,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from gateway.aio.waiting import wait_at_most
-from gateway.config.installing import missing_library_message
-from gateway.config.zones import load_zone
+from gateway.aio.tasks.waiting import wait_at_most
+from gateway.config.keys.zones import load_zone
+from gateway.config.plugins.installing import missing_library_message
 from gateway.core.clock import Clock
 from gateway.fleet.agent.decisions import (
     Situation,
@@ -29,7 +29,8 @@ from gateway.fleet.agent.decisions import (
 )
 from gateway.fleet.agent.demands import demanded_offer
 from gateway.fleet.agent.desired import has_moved, offers_for
-from gateway.fleet.agent.fetch_plan import FetchPlan
+from gateway.fleet.agent.downloads.fetch_plan import FetchPlan
+from gateway.fleet.agent.downloads.sharing import ShareServer
 from gateway.fleet.agent.gateway_watch import POLL_INTERVAL_S, GatewayWatch
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.inbox_manager import InboxManager
@@ -46,18 +47,17 @@ from gateway.fleet.agent.reporting import (
     view_of,
 )
 from gateway.fleet.agent.requests import Requests
-from gateway.fleet.agent.sharing import ShareServer
 from gateway.fleet.agent.sticks import Sticks
 from gateway.fleet.agent.uploads import Uploads
 from gateway.fleet.agent.upstream import certificate_end_ms
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.full_listeners import FullListeners
-from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.releases.allowance import unsigned_code_warning
 from gateway.fleet.report import IN_PROGRESS, REASON_CHARACTERS_MAX, Orders, Report, Update, has_changed
 from gateway.fleet.settings import Address
 from gateway.fleet.trust.verified import Offer
+from gateway.fleet.updates.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.wrong_clock import is_clock_behind
 
 _log = logging.getLogger("gateway.fleet")

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import grpc
 
-from gateway.aio.backoff import Backoff
+from gateway.aio.tasks.backoff import Backoff
 from gateway.fleet.generated.news_service_pb2 import DESCRIPTOR, WatchRequest, WatchResponse
 from gateway.fleet.locations import Locations
 from gateway.fleet.settings import Address

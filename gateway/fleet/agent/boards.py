@@ -11,10 +11,10 @@ import msgspec
 
 from gateway.core.firmware import BoardFirmware, FirmwareState
 from gateway.fleet.agent.gateway_client import GET_ERRORS, get
-from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import NAME_PATTERN
 from gateway.fleet.update_api import BOARDS_PATH, FIRMWARE_PATH
+from gateway.fleet.updates.install_request import InstallerStatus
 
 _log = logging.getLogger("gateway.fleet")
 

@@ -12,10 +12,10 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.blocking_call import BlockingCall
-from gateway.aio.children import python_command, run_child
 from gateway.aio.control_socket import SOCKET
-from gateway.config.hidden_secrets import hide_secrets
+from gateway.aio.host.children import python_command, run_child
+from gateway.aio.tasks.blocking_call import BlockingCall
+from gateway.config.secrets.hidden_secrets import hide_secrets
 from gateway.fleet.agent.gateway_client import GET_ERRORS, get
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations

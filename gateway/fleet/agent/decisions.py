@@ -7,22 +7,22 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from gateway.core.backoff import backoff_delay
 from gateway.core.firmware import FirmwareWait
+from gateway.core.timing.backoff import backoff_delay
 from gateway.fleet.agent.memory import RolloutNotes
 from gateway.fleet.agent.obstacles import obstacle, time_obstacle
 from gateway.fleet.agent.situation import ClusterSeat, Situation
-from gateway.fleet.install_request import (
+from gateway.fleet.host.record import slot_of
+from gateway.fleet.manifest import KINDS
+from gateway.fleet.recipients import means_not_included
+from gateway.fleet.report import IN_PROGRESS, REASON_CHARACTERS_MAX, Orders, Permit, Phase, Update, Wait
+from gateway.fleet.trust.verified import Offer
+from gateway.fleet.updates.install_request import (
     InstallRequest,
     SuspendedJob,
     board_mark,
     is_rolling_back,
 )
-from gateway.fleet.installer.record import slot_of
-from gateway.fleet.manifest import KINDS
-from gateway.fleet.recipients import means_not_included
-from gateway.fleet.report import IN_PROGRESS, REASON_CHARACTERS_MAX, Orders, Permit, Phase, Update, Wait
-from gateway.fleet.trust.verified import Offer
 
 __all__ = [
     "ClusterSeat",

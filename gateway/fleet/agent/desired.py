@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from gateway.fleet.agent.memory import Memory
+from gateway.fleet.host.record import slot_of
 from gateway.fleet.identity import Identity
-from gateway.fleet.installer.record import slot_of
 from gateway.fleet.trust.verified import Offer
 
 

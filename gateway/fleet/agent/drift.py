@@ -9,15 +9,15 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.bounded_read import digest_of_file
+from gateway.config.parsing.bounded_read import digest_of_file
 from gateway.fleet.agent.memory import read_record
 from gateway.fleet.errors import FleetError
-from gateway.fleet.install_request import InstallerStatus
-from gateway.fleet.installer.record import slot_of
+from gateway.fleet.host.record import slot_of
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import IN_PROGRESS
 from gateway.fleet.sent_files import SentFiles, with_files
 from gateway.fleet.update_api import LoadedConfiguration
+from gateway.fleet.updates.install_request import InstallerStatus
 
 
 class DriftDetector:
@@ -82,7 +82,7 @@ class DriftDetector:
             if name not in sent.files and sent.local_files.get(name) != digest
         ]
         if changed:
-            from gateway.config.yaml_files import yaml_files  # imported lazily: rarely needed
+            from gateway.config.editing.yaml_files import yaml_files  # imported lazily: rarely needed
 
             # the same files that the installer listed
             comparable = set(yaml_files(config_dir, self._locations.state))

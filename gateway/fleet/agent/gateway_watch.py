@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from gateway.aio.blocking_call import BlockingCall
+from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.core.clock import Clock
 from gateway.fleet.agent.boards import Boards
 from gateway.fleet.agent.jobs import Gateway

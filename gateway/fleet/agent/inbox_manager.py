@@ -10,14 +10,14 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from gateway.aio.blocking_call import BlockingCall
-from gateway.core.backoff import backoff_delay
+from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.core.clock import Clock
+from gateway.core.timing.backoff import backoff_delay
+from gateway.fleet.agent.downloads.swarm import usable_neighbours
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.jobs import Fetch, Gateway, Import, Job, JobState, Verify, run_job
 from gateway.fleet.agent.memory import InboxContents, Memory, RolloutNotes
 from gateway.fleet.agent.staging import SMALL_BYTES
-from gateway.fleet.agent.swarm import usable_neighbours
 from gateway.fleet.errors import FleetError
 from gateway.fleet.rollout import Rollout
 from gateway.fleet.trust.layout import TIMESTAMP_PATH

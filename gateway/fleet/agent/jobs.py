@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.aio.children import child_process, python_command
+from gateway.aio.host.children import child_process, python_command
 from gateway.fleet.agent.memory import InboxContents
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations

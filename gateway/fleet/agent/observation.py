@@ -19,9 +19,9 @@ from gateway.fleet.agent.observed import Observed, observe
 from gateway.fleet.agent.reporting import read_installer_status
 from gateway.fleet.condition import Condition, limit_lines
 from gateway.fleet.errors import FleetError
-from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.locations import Locations
 from gateway.fleet.update_api import CONFIGURATION_PATH, LoadedConfiguration
+from gateway.fleet.updates.install_request import InstallerStatus
 
 _log = logging.getLogger("gateway.fleet")
 

@@ -8,9 +8,9 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.core.firmware import FirmwareState
-from gateway.fleet.install_request import InstallerStatus
-from gateway.fleet.installer.record import slot_of
+from gateway.fleet.host.record import slot_of
 from gateway.fleet.report import BoardImage, Installed
+from gateway.fleet.updates.install_request import InstallerStatus
 
 
 class Observed(msgspec.Struct, frozen=True, kw_only=True):

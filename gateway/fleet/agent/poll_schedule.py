@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from gateway.core.backoff import backoff_delay
+from gateway.core.timing.backoff import backoff_delay
 
 # maximum delay after a start, so that 1,000 gateways poll at about three per second
 FIRST_S_MAX: Final = 300.0

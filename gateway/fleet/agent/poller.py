@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
-from gateway.aio.blocking_call import BlockingCall
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.blocking_call import BlockingCall
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.fleet.agent.jobs import Gateway
 from gateway.fleet.agent.memory import Memory

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.process import on_stop_signal
+from gateway.aio.host.process import on_stop_signal
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem

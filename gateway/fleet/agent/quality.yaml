@@ -21,7 +21,7 @@ reporting:
 
 fetching:
   downloads resume after disconnects and a kill: {status: done, proof: [tests/fleet/agent/test_agent_process.py::test_download_resumes_after_disconnects_and_a_kill]}
-  limits on size, speed and disk space; very slow responses; wrong dates; proxies: {status: done, proof: [tests/fleet/agent/test_fetching.py]}
+  limits on size, speed and disk space; very slow responses; wrong dates; proxies: {status: done, proof: [tests/fleet/agent/downloads/test_fetching.py]}
   HTTP/1.1 and HTTP/2 from nginx, HTTP/3 from Caddy: {status: done, proof: [tests/fleet/agent/test_web_servers.py]}
   HTTP/2 and HTTP/3 in the Debian package: {status: exempt, why: "available only if the package is built with the http3 extra, see docs/development/appliance.md"}
   proxies with NTLM or Kerberos: {status: todo, why: "only Basic authentication is supported; no third-party proxy was tested"}
@@ -31,5 +31,5 @@ fetching:
   a backup contains neither keys nor the inbox: {status: done, proof: [tests/features/backup/test_backup.py::test_membership_in_a_fleet_is_neither_saved_nor_replaced]}
 
 swarm:
-  each chunk crosses the uplink once; faulty neighbours only cause delay: {status: done, proof: [tests/fleet/agent/test_swarm.py]}
+  each chunk crosses the uplink once; faulty neighbours only cause delay: {status: done, proof: [tests/fleet/agent/downloads/test_swarm.py]}
   encryption between neighbours: {status: exempt, why: "hashes are signed, and private configurations are encrypted"}

@@ -8,8 +8,8 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from gateway.config.inventory import read_inventory
-from gateway.config.secret_redaction import mask_known_secrets, secret_values
+from gateway.config.secrets.inventory import read_inventory
+from gateway.config.secrets.secret_redaction import mask_known_secrets, secret_values
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 

@@ -17,11 +17,11 @@ from gateway.fleet.agent.memory import Memory, read_memory, read_record
 from gateway.fleet.agent.views import AgentView, OfferView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Identity
-from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.joining import read_identity
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import FAILURES, Installed, Report, SavedCopy, Update, Wait
 from gateway.fleet.settings import FleetSettings, read_settings
+from gateway.fleet.updates.install_request import InstallerStatus
 from gateway.pipeline.status.software_version import software_version
 
 _log = logging.getLogger("gateway.fleet")

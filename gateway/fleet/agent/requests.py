@@ -11,8 +11,8 @@ from gateway.core.clock import Clock
 from gateway.core.formatting import duration
 from gateway.fleet.agent.memory import read_record, write_record
 from gateway.fleet.errors import FleetError
-from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.locations import Locations
+from gateway.fleet.updates.install_request import InstallerStatus, InstallRequest
 
 _log = logging.getLogger("gateway.fleet")
 

@@ -10,13 +10,13 @@ import msgspec
 from gateway.core.firmware import FirmwareState
 from gateway.fleet.agent.desired import desired_state
 from gateway.fleet.agent.memory import RolloutNotes
-from gateway.fleet.install_request import (
+from gateway.fleet.report import Update, Wait
+from gateway.fleet.trust.verified import Offer
+from gateway.fleet.updates.install_request import (
     InstallerStatus,
     InstallRequest,
     SuspendedJob,
 )
-from gateway.fleet.report import Update, Wait
-from gateway.fleet.trust.verified import Offer
 
 
 class ClusterSeat(msgspec.Struct, frozen=True, kw_only=True):

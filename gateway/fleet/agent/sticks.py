@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.blocking_call import BlockingCall
+from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.fleet.agent.jobs import Gateway, Job, WriteReport, run_job
 from gateway.fleet.agent.views import StickView
 from gateway.fleet.errors import FleetError

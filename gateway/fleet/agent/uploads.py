@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from gateway.aio.blocking_call import BlockingCall
+from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.core.clock import Clock
 from gateway.core.formatting import size
 from gateway.fleet.agent.jobs import Gateway

@@ -13,8 +13,8 @@ from typing import Final
 import msgspec
 
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
-from gateway.fleet.agent.web import Downloader, Reply, Sink, WebClient
+from gateway.core.encoding.decoding import DECODE_ERRORS
+from gateway.fleet.agent.transport.web import Downloader, Reply, Sink, WebClient
 from gateway.fleet.diagnostics import UPLOAD_PATH, Chunk
 from gateway.fleet.errors import FleetError, NotPublishedError, SourceUnavailableError
 from gateway.fleet.identity import Identity
@@ -69,7 +69,7 @@ class Upstream:
         """
         is_applicable = self._identity.url.startswith("https:") and not self._identity.is_paired
         if is_applicable and not self._settings.bytes_per_s and importlib.util.find_spec("pycurl"):
-            from gateway.fleet.agent.curl import CurlClient
+            from gateway.fleet.agent.transport.curl import CurlClient
 
             authority = self._locations.authority if self._locations.authority.exists() else None
             self._curl = CurlClient(self._identity.url, authority=authority, proxy=self._proxy)

@@ -12,12 +12,12 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.logs import set_up_logs
+from gateway.aio.host.logs import set_up_logs
+from gateway.fleet.agent.downloads.shared_metadata import SharedMetadata
+from gateway.fleet.agent.downloads.swarm import Swarm
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.jobs import Fetch, Gateway, Import, Job, JobState, Verify, WriteReport, decode_job
 from gateway.fleet.agent.reporting import MACHINE, PYTHON
-from gateway.fleet.agent.shared_metadata import SharedMetadata
-from gateway.fleet.agent.swarm import Swarm
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.identity import Identity
@@ -42,7 +42,7 @@ def do_job(job: Job, state: JobState) -> None:
                 finally:
                     state.line_bytes, state.neighbour_bytes = upstream.received_bytes, swarm.received_bytes
             case Fetch() as task:
-                from gateway.fleet.agent.fetching import Fetcher
+                from gateway.fleet.agent.downloads.fetching import Fetcher
 
                 Fetcher(gateway, task, upstream, swarm, state, lambda: _write_state(state)).fetch()
             case Import(folder):

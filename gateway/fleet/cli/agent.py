@@ -88,7 +88,7 @@ def agent(state: Path | None) -> None:
 
     The agent polls for updates, downloads them and reports the gateway's state.
     """
-    from gateway.aio.children import python_command
+    from gateway.aio.host.children import python_command
 
     command = python_command("-m", "gateway.fleet.agent", *([] if state is None else ["--state", str(state)]))
     # A new process needs half the memory of this one, which has loaded the whole CLI.
@@ -144,7 +144,7 @@ def windows_waived(locations: Locations, rollout: int) -> Iterator[None]:
 
     Print a warning if the waiver cannot be written, which requires root.
     """
-    from gateway.fleet import window_waiver
+    from gateway.fleet.updates import window_waiver
 
     try:
         window_waiver.grant(locations, rollout, time.time_ns() // 1_000_000)

@@ -66,7 +66,7 @@ def go_back(kind: Kind, name: str, config: Path | None, state: Path | None, rest
 
 
 def _installer(config: Path | None, state: Path | None, restart: str) -> Installer:
-    from gateway.aio.logs import set_up_logs
+    from gateway.aio.host.logs import set_up_logs
     from gateway.fleet.installer.installer import Installer
     from gateway.fleet.installer.machine import Machine
     from gateway.fleet.locations import Locations

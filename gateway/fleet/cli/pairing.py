@@ -13,7 +13,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from gateway.config.bounded_read import read_bounded
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.encoding.text_files import marked_encoding
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import duration

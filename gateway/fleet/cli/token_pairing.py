@@ -6,7 +6,7 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from gateway.config.bounded_read import read_bounded
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet import joining
 from gateway.fleet.cli.pairing import configured_name, report_joined

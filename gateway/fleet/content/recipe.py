@@ -9,7 +9,7 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 import zstandard
 
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.fleet.content.pieces import PIECE_BYTES, read_pieces
 from gateway.fleet.content.tree import LISTING_BYTES_MAX, Entry, Tree
 from gateway.fleet.errors import UpdateRejectedError

@@ -15,7 +15,7 @@ from typing import Final, NoReturn
 
 import msgspec
 
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.manifest import Count
 

@@ -7,7 +7,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from gateway.aio.logs import set_up_logs
+from gateway.aio.host.logs import set_up_logs
 from gateway.disk.state_directory import INSTALLED_STATE
 from gateway.fleet.errors import FleetError
 from gateway.fleet.installer.installer import Installer

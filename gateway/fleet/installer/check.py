@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.cluster.cache.config import CacheSection
 from gateway.cluster.config import ClusterSection
-from gateway.core.change_plan import Plan, unchecked
+from gateway.cluster.settings.cache import CacheSection
+from gateway.core.changes.change_plan import Plan, unchecked
 from gateway.core.errors import GatewayError
 from gateway.fleet.config import FleetSpec
 

@@ -13,8 +13,8 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.config.credentials import FOLDER, PREFIX
+from gateway.config.editing.yaml_files import yaml_files
 from gateway.config.files import main_file
-from gateway.config.yaml_files import yaml_files
 from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.installer.check import CheckRequest, CheckResult

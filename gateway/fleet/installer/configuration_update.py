@@ -18,24 +18,24 @@ from gateway.change.backlog import RECHECK_S, RECHECKS, JournalBacklog
 from gateway.change.baseline import Baseline
 from gateway.change.plan_text import log_plan, rejection_reasons
 from gateway.change.snapshot import GatewaySnapshot
-from gateway.config.bounded_read import read_bounded
 from gateway.config.credentials import FOLDER, is_credential_name
-from gateway.config.maps import FLEET_DIRECTORY
-from gateway.config.yaml_files import SUFFIXES
+from gateway.config.editing.yaml_files import SUFFIXES
+from gateway.config.mapfiles.maps import FLEET_DIRECTORY
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.file_set import MANUAL_EDIT_SUFFIX, FileSet
 from gateway.disk.state_directory import LOCK, configuration_change
 from gateway.fleet.content.unpacking import needed_pieces, read_piece
 from gateway.fleet.errors import UpdateRejectedError
+from gateway.fleet.host.record import Side, Switch, Version
+from gateway.fleet.host.running_gateway import GatewayRequestError
 from gateway.fleet.installer.check import CheckResult
 from gateway.fleet.installer.checker import describe_errors, raise_on_errors
 from gateway.fleet.installer.kind import BeforeSwitch, Draft, Terms, UpdateFailedError, UpdateHandler
 from gateway.fleet.installer.machine import Machine
-from gateway.fleet.installer.record import Side, Switch, Version
 from gateway.fleet.installer.rules import UpdatePostponedError
 from gateway.fleet.installer.running_configuration import RunningConfiguration
-from gateway.fleet.installer.running_gateway import GatewayRequestError
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.trust.configurations import open_configuration
 

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.credentials import FOLDER, is_credential_name
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.gateway_user import GatewayUser

@@ -9,12 +9,12 @@ from gateway.change.evaluation import HEALTH_TIMEOUT_S_MAX
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.core.firmware import GO_AHEAD_S, FirmwareOrder, FirmwareState, FirmwareStep, FirmwareWait
 from gateway.fleet.errors import UpdateRejectedError
+from gateway.fleet.host.record import Side, Switch, Version
+from gateway.fleet.host.running_gateway import GatewayRequestError, RouteNotFoundError
 from gateway.fleet.installer.checker import describe_errors, raise_on_errors
 from gateway.fleet.installer.kind import BeforeSwitch, Pending, Terms, UpdateFailedError, UpdateHandler
 from gateway.fleet.installer.machine import Machine, symlink_target
-from gateway.fleet.installer.record import Side, Switch, Version
 from gateway.fleet.installer.rules import UpdatePostponedError
-from gateway.fleet.installer.running_gateway import GatewayRequestError, RouteNotFoundError
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.report import Wait
 

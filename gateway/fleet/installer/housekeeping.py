@@ -8,10 +8,10 @@ import shutil
 import msgspec
 
 from gateway.core.errors import GatewayError
+from gateway.fleet.host.record import Side, Switch
 from gateway.fleet.installer.configuration_update import SNAPSHOTS
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.progress import Progress
-from gateway.fleet.installer.record import Side, Switch
 from gateway.fleet.installer.steps import describe_error
 
 _log = logging.getLogger("gateway.fleet")

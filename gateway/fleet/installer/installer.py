@@ -11,9 +11,8 @@ from msgspec.structs import replace
 
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.atomic_file import AtomicFile
-from gateway.fleet import window_waiver
 from gateway.fleet.errors import FleetError, SourceUnavailableError, UpdateRejectedError
-from gateway.fleet.install_request import InstallerStatus, InstallRequest
+from gateway.fleet.host.record import Job, Record, RecordFile, Version, slot_of
 from gateway.fleet.installer.configuration_update import ConfigurationUpdate
 from gateway.fleet.installer.firmware_update import FirmwareUpdate
 from gateway.fleet.installer.housekeeping import record_package_install, remove_unused_files
@@ -22,7 +21,6 @@ from gateway.fleet.installer.machine import Machine, make_public_folder
 from gateway.fleet.installer.maps_update import MapsUpdate
 from gateway.fleet.installer.preparing import Preparation
 from gateway.fleet.installer.progress import UNKNOWN_SLOT, Progress
-from gateway.fleet.installer.record import Job, Record, RecordFile, Version, slot_of
 from gateway.fleet.installer.release_update import ReleaseUpdate
 from gateway.fleet.installer.request_file import RequestFile
 from gateway.fleet.installer.rules import (
@@ -34,6 +32,8 @@ from gateway.fleet.installer.rules import (
 from gateway.fleet.installer.steps import Steps, describe_error
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Phase, Update, Wait
+from gateway.fleet.updates import window_waiver
+from gateway.fleet.updates.install_request import InstallerStatus, InstallRequest
 
 _log = logging.getLogger("gateway.fleet")
 

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from gateway.core.formatting import first_few
 from gateway.fleet.errors import SourceUnavailableError, UpdateRejectedError
+from gateway.fleet.host.record import Record, Switch, Version, slot_of
 from gateway.fleet.installer.checker import CheckFailedError
 from gateway.fleet.installer.kind import BeforeSwitch, UpdateHandler
 from gateway.fleet.installer.prerequisites import JOINT_KINDS, find_prerequisites
-from gateway.fleet.installer.record import Record, Switch, Version, slot_of
 from gateway.fleet.installer.rules import UpdatePostponedError
 from gateway.fleet.manifest import KINDS, Kind, Manifest
 from gateway.fleet.report import Installed, Wait

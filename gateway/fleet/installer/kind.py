@@ -10,9 +10,9 @@ import msgspec
 
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.fleet.errors import FleetError
+from gateway.fleet.host.record import Switch, Version
 from gateway.fleet.identity import Identity
 from gateway.fleet.installer.check import CheckResult
-from gateway.fleet.installer.record import Switch, Version
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.report import Wait
 

@@ -22,9 +22,9 @@ from gateway.fleet.content.tree import Tree
 from gateway.fleet.content.unpacking import space_needed, unpack
 from gateway.fleet.disk_space import SMALL_UPDATE_BYTES
 from gateway.fleet.errors import FleetError, UpdateRejectedError
+from gateway.fleet.host.running_gateway import RunningGateway
 from gateway.fleet.installer.checker import Checker
 from gateway.fleet.installer.credentials import CredentialFolder
-from gateway.fleet.installer.running_gateway import RunningGateway
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.releases.releases import Releases

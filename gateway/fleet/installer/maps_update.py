@@ -9,13 +9,13 @@ from typing import Final
 import msgspec
 
 from gateway.change.snapshot import GatewaySnapshot
-from gateway.config.maps import FLEET_DIRECTORY
+from gateway.config.mapfiles.maps import FLEET_DIRECTORY
 from gateway.disk.file_set import MANUAL_EDIT_SUFFIX
 from gateway.fleet.errors import UpdateRejectedError
+from gateway.fleet.host.record import Side, Switch, Version
 from gateway.fleet.installer.checker import raise_on_errors
 from gateway.fleet.installer.kind import BeforeSwitch, Draft, Terms, UpdateHandler
 from gateway.fleet.installer.machine import Machine, make_public_folder, symlink_target
-from gateway.fleet.installer.record import Side, Switch, Version
 from gateway.fleet.installer.running_configuration import RunningConfiguration
 from gateway.fleet.manifest import Manifest
 

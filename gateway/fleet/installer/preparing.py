@@ -13,19 +13,17 @@ import msgspec
 
 from gateway.change.baseline import Baseline
 from gateway.change.snapshot import GatewaySnapshot, Probing
-from gateway.config.zones import load_zone
+from gateway.config.keys.zones import load_zone
 from gateway.disk.atomic_file import replace_file
-from gateway.fleet import window_waiver
 from gateway.fleet.errors import FleetError, UpdateRejectedError
+from gateway.fleet.host.record import Job, Part, Record, Switch, Version, slot_of
 from gateway.fleet.identity import Identity
-from gateway.fleet.install_request import InstallRequest
 from gateway.fleet.installer.check import CheckResult
 from gateway.fleet.installer.joint_check import JointCheck
 from gateway.fleet.installer.kind import BeforeSwitch, UpdateHandler
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.prerequisites import JOINT_KINDS
 from gateway.fleet.installer.probation import try_snapshot
-from gateway.fleet.installer.record import Job, Part, Record, Switch, Version, slot_of
 from gateway.fleet.installer.rules import (
     UpdatePostponedError,
     check_is_newer,
@@ -40,6 +38,8 @@ from gateway.fleet.report import Installed
 from gateway.fleet.rollout import Rollout
 from gateway.fleet.settings import FleetSettings, read_settings
 from gateway.fleet.trust.verified import Offer, Verified
+from gateway.fleet.updates import window_waiver
+from gateway.fleet.updates.install_request import InstallRequest
 from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND, is_clock_behind
 from gateway.pipeline.status.software_version import software_version
 

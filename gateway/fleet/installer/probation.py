@@ -8,10 +8,10 @@ from typing import Final
 
 from gateway.change.evaluation import ChangeEvaluation, Outcome, Verdict, health_timeout_for
 from gateway.change.snapshot import GatewaySnapshot, Probing
+from gateway.fleet.host.record import Job, Switch
+from gateway.fleet.host.running_gateway import GatewayRequestError
 from gateway.fleet.installer.kind import UpdateFailedError, UpdateHandler
 from gateway.fleet.installer.machine import Machine
-from gateway.fleet.installer.record import Job, Switch
-from gateway.fleet.installer.running_gateway import GatewayRequestError
 
 POLL_INTERVAL_S: Final = 1.0  # minimum interval between snapshots of the gateway
 POLL_TIME_FRACTION: Final = 0.05  # maximum fraction of time spent on snapshots, which are slow with many tags

@@ -9,8 +9,8 @@ from typing import Any, Final
 import msgspec
 
 from gateway.core.errors import StorageError
+from gateway.fleet.host.record import Record, RecordFile
 from gateway.fleet.installer.machine import Machine
-from gateway.fleet.installer.record import Record, RecordFile
 from gateway.fleet.installer.sent_record import write_sent_files
 from gateway.fleet.report import REASON_CHARACTERS_MAX, Phase, Update
 

@@ -40,7 +40,7 @@ kinds:
   waiting for an unpublished release that adds a key: {status: exempt, why: "an unknown key looks like a mistake; the update waits if it states the release that it needs"}
 
 rolling back a change:
-  documents accepted during probation, after a restart: {status: done, proof: [tests/features/documents/test_rollback.py, tests/system/test_documents_after_changes.py]}
+  documents accepted during probation, after a restart: {status: done, proof: [tests/features/documents/test_rollback.py, tests/system/documents/test_documents_after_changes.py]}
   documents that a wrong route sent to no destination: {status: done, proof: [tests/features/documents/test_rollback.py]}
   a journal move while a document is in flight: {status: done, proof: [tests/change/test_backlog.py]}
   documents that a removed destination accepted or rejected during probation: {status: todo, why: "it may be the same receiver, so an operator must decide; the log or the health report lists the documents"}

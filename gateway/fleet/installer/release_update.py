@@ -9,11 +9,11 @@ import msgspec
 
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.fleet.errors import UpdateRejectedError
+from gateway.fleet.host.record import Side, Switch, Version
+from gateway.fleet.host.running_gateway import GatewayRequestError
 from gateway.fleet.installer.checker import CheckFailedError, raise_on_errors
 from gateway.fleet.installer.kind import BeforeSwitch, Draft, Terms, UpdateFailedError, UpdateHandler
 from gateway.fleet.installer.machine import Machine
-from gateway.fleet.installer.record import Side, Switch, Version
-from gateway.fleet.installer.running_gateway import GatewayRequestError
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.releases.releases import Release
 

@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 
 from gateway.fleet.errors import FleetError, NotPublishedError
-from gateway.fleet.install_request import InstallRequest
 from gateway.fleet.installer.machine import Inbox, Machine
+from gateway.fleet.updates.install_request import InstallRequest
 
 REQUEST_BYTES_MAX: Final = 65_536
 

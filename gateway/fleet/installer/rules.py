@@ -13,12 +13,12 @@ import msgspec
 
 from gateway.core.formatting import first_few
 from gateway.fleet.errors import FleetError, UpdateRejectedError
-from gateway.fleet.install_request import InstallRequest
-from gateway.fleet.installer.record import Part, Record, Version, slot_of
+from gateway.fleet.host.record import Part, Record, Version, slot_of
 from gateway.fleet.manifest import Needs
 from gateway.fleet.report import Wait
 from gateway.fleet.rollout import Policy, Rollout
 from gateway.fleet.schedule import is_open, waiting_reason
+from gateway.fleet.updates.install_request import InstallRequest
 
 
 class UpdatePostponedError(FleetError):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.change.snapshot import GatewaySnapshot
+from gateway.fleet.host.record import Switch
 from gateway.fleet.installer.machine import Machine
-from gateway.fleet.installer.record import Switch
 
 
 class RunningConfiguration:

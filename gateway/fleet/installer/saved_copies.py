@@ -7,8 +7,8 @@ import logging
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from gateway.fleet.host.record import Job, Part
 from gateway.fleet.installer.kind import UpdateHandler
-from gateway.fleet.installer.record import Job, Part
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import SavedCopy
 

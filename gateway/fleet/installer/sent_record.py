@@ -7,16 +7,16 @@ import os
 
 import msgspec
 
-from gateway.config.bounded_read import digest_of_file
 from gateway.config.credentials import FOLDER
-from gateway.config.maps import FLEET_DIRECTORY
-from gateway.config.yaml_files import yaml_files
+from gateway.config.editing.yaml_files import yaml_files
+from gateway.config.mapfiles.maps import FLEET_DIRECTORY
+from gateway.config.parsing.bounded_read import digest_of_file
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile, replace_file
 from gateway.disk.file_set import MANUAL_EDIT_SUFFIX
+from gateway.fleet.host.record import Record
 from gateway.fleet.installer.configuration_update import SNAPSHOTS
 from gateway.fleet.installer.machine import Machine
-from gateway.fleet.installer.record import Record
 from gateway.fleet.sent_files import SentFiles, with_files
 
 

@@ -16,21 +16,21 @@ from typing import Any, Final
 import msgspec
 
 from gateway.change.evaluation import Outcome, Verdict
-from gateway.config.zones import load_zone
+from gateway.config.keys.zones import load_zone
 from gateway.core.errors import GatewayError
-from gateway.fleet.install_request import ROLLING_BACK, board_mark
+from gateway.fleet.host.record import Job, Step, Version
+from gateway.fleet.host.running_gateway import GatewayRequestError
 from gateway.fleet.installer.kind import Pending, Terms, UpdateFailedError, UpdateHandler
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.prerequisites import JOINT_KINDS
 from gateway.fleet.installer.probation import POLL_INTERVAL_S, Probation, try_snapshot
 from gateway.fleet.installer.progress import Progress
-from gateway.fleet.installer.record import Job, Step, Version
 from gateway.fleet.installer.rules import UpdatePostponedError
-from gateway.fleet.installer.running_gateway import GatewayRequestError
 from gateway.fleet.installer.saved_copies import updated_list
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Phase, Update, Wait
 from gateway.fleet.schedule import is_open, waiting_reason
+from gateway.fleet.updates.install_request import ROLLING_BACK, board_mark
 
 
 class Steps:

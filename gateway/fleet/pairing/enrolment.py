@@ -14,9 +14,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from gateway.aio.backoff import Backoff
 from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.aio.tasks.backoff import Backoff
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.identity import Identity, Member
 from gateway.fleet.joining import check_can_join, join, read_authority, read_identity

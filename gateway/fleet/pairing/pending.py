@@ -6,7 +6,7 @@ import contextlib
 
 import msgspec
 
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.errors import FleetError

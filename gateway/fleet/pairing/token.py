@@ -13,7 +13,7 @@ from typing import Annotated, Final, TypeAlias
 
 import msgspec
 
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.encoding.text_files import decode_fixed
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Name, Sha256

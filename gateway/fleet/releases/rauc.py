@@ -19,7 +19,7 @@ from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import FleetError, UpdateRejectedError
-from gateway.fleet.installer.running_gateway import GatewayRequestError, RunningGateway
+from gateway.fleet.host.running_gateway import GatewayRequestError, RunningGateway
 from gateway.fleet.locations import Locations
 
 RAUC_TIMEOUT_S: Final = 60.0

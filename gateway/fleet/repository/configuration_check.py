@@ -10,8 +10,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.inventory import read_inventory
 from gateway.config.load import ConfigErrors, check
+from gateway.config.secrets.inventory import read_inventory
 from gateway.core.errors import ConfigError
 from gateway.fleet.repository.inputs import write_folder
 from gateway.pipeline.plan.compiled import compile_site

@@ -8,11 +8,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.bounded_read import read_bounded
+from gateway.config.editing.yaml_files import SUFFIXES
 from gateway.config.files import MAIN_FILE
-from gateway.config.inline_secrets import find_suspects
-from gateway.config.scalars import did_you_mean
-from gateway.config.yaml_files import SUFFIXES
+from gateway.config.parsing.bounded_read import read_bounded
+from gateway.config.parsing.scalars import did_you_mean
+from gateway.config.secrets.inline_secrets import find_suspects
 from gateway.core.encoding.text_files import marked_encoding
 from gateway.core.formatting import first_few
 from gateway.fleet.errors import FleetError

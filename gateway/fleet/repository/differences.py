@@ -10,10 +10,10 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.config.editing.yaml_files import SUFFIXES
 from gateway.config.files import MAIN_FILE
-from gateway.config.hidden_secrets import STARS
-from gateway.config.inline_secrets import find_suspects, replace_secrets
-from gateway.config.yaml_files import SUFFIXES
+from gateway.config.secrets.hidden_secrets import STARS
+from gateway.config.secrets.inline_secrets import find_suspects, replace_secrets
 from gateway.fleet.repository.inputs import has_private_key
 from gateway.fleet.trust.configurations import CREDENTIALS
 from gateway.pipeline.plan.kinds import kinds

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.config.bounded_read import read_bounded
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.errors import ConfigError
 from gateway.fleet.errors import FleetError
 from gateway.fleet.repository.keys import BINDING_SUFFIX

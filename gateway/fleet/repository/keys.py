@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.pbkdf2 import PBKDF2HMAC
 from securesystemslib.signer import CryptoSigner, Key, Signer, SSlibKey
 
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import NAME_PATTERN
 from gateway.fleet.trust.layout import root_versions, write_durably

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from gateway.config.scalars import did_you_mean
+from gateway.config.parsing.scalars import did_you_mean
 from gateway.fleet.errors import FleetError
 from gateway.fleet.repository.editor import Change, Editor
 from gateway.fleet.repository.inputs import raise_on_errors

@@ -34,7 +34,9 @@ def parse_stages(text: str) -> tuple[str, ...]:
 
 def parse_seconds(text: str) -> int:
     """Parse a duration such as `90s`, `10m` or `1h` into seconds. Raises `ValueError`."""
-    from gateway.config.time_parsing import parse_length_ns  # loads pydantic, which `--help` does not need
+    from gateway.config.keys.time_parsing import (
+        parse_length_ns,  # loads pydantic, which `--help` does not need
+    )
 
     seconds, rest_ns = divmod(parse_length_ns(text.lower()), 1_000_000_000)
     if rest_ns or seconds > DURATION_MAX_S:
@@ -47,7 +49,7 @@ def parse_moment_ms(text: str) -> int:
 
     Raises `ValueError`.
     """
-    from gateway.config.time_parsing import parse_time_ns
+    from gateway.config.keys.time_parsing import parse_time_ns
 
     return parse_time_ns(text, time.time_ns()) // 1_000_000
 

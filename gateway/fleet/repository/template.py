@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 import yaml
 
-from gateway.config.yaml_files import SUFFIXES
+from gateway.config.editing.yaml_files import SUFFIXES
 from gateway.fleet.errors import FleetError
 from gateway.fleet.repository.value_table import GATEWAY, Row, column_name
 from gateway.fleet.trust.configurations import CREDENTIALS

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.bounded_read import read_bounded
+from gateway.config.parsing.bounded_read import read_bounded
 from gateway.core.encoding.text_files import decode_fixed
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import NAME_PATTERN

@@ -14,8 +14,8 @@ from typing import Any, Final
 import grpc
 from google.protobuf.message import DecodeError
 
-from gateway.aio.grpc_connections import GrpcConnections
-from gateway.core.components import ListenerLoad
+from gateway.aio.server.grpc_connections import GrpcConnections
+from gateway.core.health.components import ListenerLoad
 from gateway.fleet.announcer import ACTION, Announcer
 from gateway.fleet.errors import FleetError
 from gateway.fleet.generated.news_service_pb2 import DESCRIPTOR, WatchRequest, WatchResponse

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.core.clock import Clock
 from gateway.fleet.announcer import Announcer
 from gateway.fleet.server.views import RolloutEvent

@@ -31,7 +31,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.pairing.tls import fleet_context
-from gateway.fleet.server.records import RecordStore
+from gateway.fleet.server.storage.records import RecordStore
 
 RECORDS: Final = "authority/"
 DAY_S: Final = 24 * 3600

@@ -20,9 +20,9 @@ from gateway.fleet.rollout import GroupPlan
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.overview import overview
 from gateway.fleet.server.progress import ClockReading, RolloutProgress
-from gateway.fleet.server.records import RecordStore, next_batch
 from gateway.fleet.server.registry import Contact
-from gateway.fleet.server.rollout_records import GatewayProgress, RolloutRecord
+from gateway.fleet.server.storage.records import RecordStore, next_batch
+from gateway.fleet.server.storage.rollout_records import GatewayProgress, RolloutRecord
 from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter, RolloutEvent, RolloutEventKind
 
 _log = logging.getLogger("gateway.fleet")

@@ -19,7 +19,7 @@ from gateway.fleet.server.fallbacks import fallbacks_for
 from gateway.fleet.server.progress import ClockReading, RolloutProgress
 from gateway.fleet.server.recalls import is_unfinished, known_rollouts, started_rollouts
 from gateway.fleet.server.registry import Registry
-from gateway.fleet.server.rollout_records import RolloutRecord
+from gateway.fleet.server.storage.rollout_records import RolloutRecord
 
 POLL_INTERVAL_S_MAX: Final = 120  # longest poll interval while a gateway waits for its turn or is updating
 

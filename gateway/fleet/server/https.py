@@ -18,8 +18,8 @@ from typing import Any, Final, Protocol, cast
 import msgspec
 
 from gateway.aio.http.server_session import BadRequestError
-from gateway.core.admission import ConnectionTable
-from gateway.core.components import ListenerLoad
+from gateway.core.health.admission import ConnectionTable
+from gateway.core.health.components import ListenerLoad
 from gateway.core.tasks import Launch
 from gateway.fleet.report import REPORT_BYTES_MAX
 from gateway.fleet.server.http_messages import FilePart, FleetSession, Request, Response, error_response

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.process import on_stop_signal, run_process
+from gateway.aio.host.process import on_stop_signal, run_process
 from gateway.fleet.locations import Locations
 
 DESCRIPTORS: Final = 16_384  # two per connection: its socket and the file that it downloads

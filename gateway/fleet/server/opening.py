@@ -12,8 +12,8 @@ from gateway.core.errors import GatewayError, StorageError
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.server import authority
-from gateway.fleet.server.file_records import file_records
-from gateway.fleet.server.records import ExclusiveRecordStore, RecordStore, next_batch
+from gateway.fleet.server.storage.file_records import file_records
+from gateway.fleet.server.storage.records import ExclusiveRecordStore, RecordStore, next_batch
 from gateway.fleet.settings import ClusterSettings
 from gateway.fleet.trust.layout import write_durably
 
@@ -45,7 +45,7 @@ async def open_records(
         async with file_records(file) as records:
             yield records
         return
-    from gateway.fleet.server.cluster_records import cluster_records, local_client
+    from gateway.fleet.server.storage.cluster_records import cluster_records, local_client
 
     async with AsyncExitStack() as exit_stack:
         client = local_client(locations.server_store, cluster.name, cluster.member, clock)

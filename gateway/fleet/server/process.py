@@ -10,8 +10,8 @@ import logging
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from gateway.aio.supervisor import Supervisor
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import RealFileSystem

@@ -20,7 +20,7 @@ from gateway.fleet.recipients import awaits_configuration
 from gateway.fleet.report import FAILURES, IN_PROGRESS, Update, Wait
 from gateway.fleet.rollout import Rollout
 from gateway.fleet.server.recalls import is_unfinished
-from gateway.fleet.server.rollout_records import Course, GatewayProgress, Outcome, RolloutRecord
+from gateway.fleet.server.storage.rollout_records import Course, GatewayProgress, Outcome, RolloutRecord
 
 
 class ClockReading(NamedTuple):

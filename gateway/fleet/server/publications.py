@@ -9,7 +9,7 @@ from typing import Final
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.repository.published import Published, read_published
-from gateway.fleet.server.records import RecordStore
+from gateway.fleet.server.storage.records import RecordStore
 from gateway.fleet.source import FolderSource
 from gateway.fleet.trust.layout import PENDING, ROOT, ROOT_BYTES_MAX, TIMESTAMP_PATH, metadata_path
 

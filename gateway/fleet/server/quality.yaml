@@ -32,7 +32,7 @@ pairing:
 
 enrolment tokens:
   hashed, idempotent, expiring and revocable: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_token_pairs_once_idempotently_and_is_stored_hashed, tests/fleet/server/test_enrolment.py::test_expired_revoked_and_unknown_tokens_are_rejected_after_a_restart]}
-  each use is counted once: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_concurrent_gateways_get_exactly_the_tokens_uses, tests/fleet/server/test_enrolment.py::test_a_lost_response_does_not_waste_the_token, tests/fleet/server/test_enrolment.py::test_a_failed_write_does_not_waste_the_token, tests/fleet/server/test_cluster_records.py]}
+  each use is counted once: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_concurrent_gateways_get_exactly_the_tokens_uses, tests/fleet/server/test_enrolment.py::test_a_lost_response_does_not_waste_the_token, tests/fleet/server/test_enrolment.py::test_a_failed_write_does_not_waste_the_token, tests/fleet/server/storage/test_cluster_records.py]}
   the server and the root are pinned: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_the_secret_is_not_sent_to_another_server, tests/fleet/server/test_enrolment.py::test_the_token_pins_the_root_also_across_a_rotation]}
   a token never changes an existing member: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_token_never_changes_a_member]}
   in the console and its API: {status: done, proof: [tests/console/test_fleet_token_pages.py]}
@@ -45,7 +45,7 @@ certificates:
   a new key for a gateway or for the authority: {status: todo, why: "possible only by leaving the fleet and pairing again"}
 
 cluster:
-  one active server at a time, with failover to another: {status: done, proof: [tests/fleet/server/test_cluster_records.py]}
+  one active server at a time, with failover to another: {status: done, proof: [tests/fleet/server/storage/test_cluster_records.py]}
   several addresses in a gateway's identity: {status: todo, why: "one host name or address must route to the active member"}
   commands on a standby member: {status: todo, why: "a standby member reports which member is active, and does not forward the command"}
   the authority's key is hidden from cluster clients: {status: todo, why: "the store has no access control for cluster clients; only applications are denied access"}

@@ -20,13 +20,13 @@ from gateway.fleet.pairing.token import ENROLMENT_PATH, EnrolmentRequest
 from gateway.fleet.report import Report
 from gateway.fleet.server.authority import Authority, CertificateSubject, parse_subject
 from gateway.fleet.server.coordinator import Coordinator
-from gateway.fleet.server.enrolments import Enrolments
+from gateway.fleet.server.enrolling.enrolments import Enrolments
+from gateway.fleet.server.enrolling.pairings import Pairings
 from gateway.fleet.server.http_messages import JSON, Fields, Request, Response, error_response
 from gateway.fleet.server.https import Peer
-from gateway.fleet.server.pairings import Pairings
-from gateway.fleet.server.records import ExclusiveRecordStore
 from gateway.fleet.server.repository_files import RepositoryFiles
 from gateway.fleet.server.requested_files import RequestedFiles
+from gateway.fleet.server.storage.records import ExclusiveRecordStore
 
 _log = logging.getLogger("gateway.fleet")
 

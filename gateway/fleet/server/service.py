@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from gateway.aio.supervisor import Supervisor
-from gateway.config.installing import missing_library_message
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.config.plugins.installing import missing_library_message
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.fleet.errors import FleetError
@@ -28,17 +28,17 @@ from gateway.fleet.server.admission import check_admission, describe_replacement
 from gateway.fleet.server.announcements import Announcements
 from gateway.fleet.server.authority import Authority
 from gateway.fleet.server.coordinator import Coordinator
-from gateway.fleet.server.enrolments import Enrolments
+from gateway.fleet.server.enrolling.enrolments import Enrolments
+from gateway.fleet.server.enrolling.pairings import Invitation, Pairings
+from gateway.fleet.server.handing_in import submit_report
 from gateway.fleet.server.https import HttpsServer, Limits
-from gateway.fleet.server.pairings import Invitation, Pairings
 from gateway.fleet.server.publications import Publications
-from gateway.fleet.server.records import ExclusiveRecordStore
 from gateway.fleet.server.repository_files import RepositoryFiles
 from gateway.fleet.server.routes import FleetRoutes
 from gateway.fleet.server.server_view import ServerView
+from gateway.fleet.server.storage.records import ExclusiveRecordStore
 from gateway.fleet.server.views import FleetView
 from gateway.fleet.settings import Address, ServerSettings
-from gateway.fleet.stick.handing_in import submit_report
 
 if TYPE_CHECKING:  # grpcio is imported only if a stream is configured
     from gateway.fleet.server.announcement_stream import AnnouncementServer

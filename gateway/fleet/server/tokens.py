@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.pairing.token import secret_hash, token_id
-from gateway.fleet.server.records import RecordStore, next_batch
+from gateway.fleet.server.storage.records import RecordStore, next_batch
 from gateway.fleet.server.token_views import EnrolmentTokenView, TokenState
 
 TOKENS: Final = "tokens/"

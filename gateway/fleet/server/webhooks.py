@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec.structs import replace
 
-from gateway.aio.backoff import Backoff
-from gateway.aio.blocking_call import BlockingCall
-from gateway.config.proxy import HttpProxy
+from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.tasks.blocking_call import BlockingCall
+from gateway.config.keys.proxy import HttpProxy
 from gateway.core.clock import Clock
 from gateway.features.alarms.notifications.mail import DeliveryError
 from gateway.features.alarms.notifications.webhook import post_with_key

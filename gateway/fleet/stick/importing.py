@@ -26,7 +26,6 @@ from gateway.fleet.content.unpacking import needed_pieces
 from gateway.fleet.disk_space import check_space_for_update
 from gateway.fleet.errors import FleetError, NotPublishedError, UpdateRejectedError
 from gateway.fleet.identity import Identity
-from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.joining import read_identity
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Manifest, Piece
@@ -37,6 +36,7 @@ from gateway.fleet.stick.folder import StickSource, update_folder
 from gateway.fleet.trust.layout import TIMESTAMP_PATH, write_durably
 from gateway.fleet.trust.verified import Verified
 from gateway.fleet.trust.verify import verify
+from gateway.fleet.updates.install_request import InstallerStatus
 
 
 def import_stick(folder: Path, locations: Locations, *, now_ms: int | None = None) -> Verified:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.config.installing import missing_library_message
+from gateway.config.plugins.installing import missing_library_message
 from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.source import Source
 from gateway.fleet.trust.layout import ROOT, TIMESTAMP_PATH, metadata_path, root_versions, write_durably

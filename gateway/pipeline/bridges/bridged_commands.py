@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
+from gateway.core.changes.served_table import HELD_PREFIX
 from gateway.core.command import SET, Action, Assignment, CommandResult, Outcome, RefusalCause
 from gateway.core.point import INTERNAL_PREFIX, Value
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
-from gateway.core.served_table import HELD_PREFIX
 from gateway.pipeline.bridges.route import InverseMapping
-from gateway.pipeline.translate.command import RejectedCommand
+from gateway.pipeline.translate.commands.command import RejectedCommand
 
 
 class RejectionAuditingService(CommandService, Protocol):

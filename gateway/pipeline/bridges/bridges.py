@@ -13,16 +13,16 @@ from typing import Final, TypeAlias
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.bounded import Bound, Level
+from gateway.core.changes.write_meaning import WriteMeaning
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
-from gateway.core.duty import Duty, OutputGate
+from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.point import Layout, Value
 from gateway.core.ports import AutomaticCommands
 from gateway.core.quality import COMM_LOST, STALE, Quality
 from gateway.core.service import ServiceHealth
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
-from gateway.core.write_meaning import WriteMeaning
 from gateway.pipeline.bridges.active_route import EDGES_MAX, ActiveRoute, Report
 from gateway.pipeline.bridges.backlog import CURRENT_NS, Backlog
 from gateway.pipeline.bridges.comparison import Comparison, DeviceHas, Read
@@ -31,7 +31,7 @@ from gateway.pipeline.bridges.loop_detector import LoopDetector
 from gateway.pipeline.bridges.route import TARGET_STREAM, Bridge, BridgePlan, Route, TargetKind
 from gateway.pipeline.bridges.standby import BridgeStandby
 from gateway.pipeline.bridges.status import BridgeStatus, bridge_status, bridge_warnings
-from gateway.pipeline.flow.batch_rows import is_copy_of_misdated, item_at
+from gateway.pipeline.flow.reporting.batch_rows import is_copy_of_misdated, item_at
 from gateway.pipeline.flow.service import FlowService, Subscription
 
 _log = logging.getLogger("gateway.bridge")

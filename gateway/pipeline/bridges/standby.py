@@ -11,7 +11,7 @@ from typing import Final
 
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import Outcome
-from gateway.core.duty import Duty, Output, OutputGate
+from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.core.point import Value
 from gateway.core.quality import COMM_LOST, Quality
 from gateway.pipeline.bridges.active_route import ActiveRoute, Doubt, Report

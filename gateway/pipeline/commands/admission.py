@@ -10,6 +10,7 @@ import msgspec
 
 from gateway.aio.environment import current_environment
 from gateway.core.abilities import implements
+from gateway.core.changes.write_meaning import meaning_change
 from gateway.core.clock import Clock
 from gateway.core.command import (
     Action,
@@ -20,11 +21,10 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
-from gateway.core.conversion import step_operation
-from gateway.core.duty import OutputGate
+from gateway.core.pair.duty import OutputGate
 from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandTarget, ValidatingTarget
-from gateway.core.write_meaning import meaning_change
+from gateway.core.values.conversion import step_operation
 from gateway.pipeline.commands.authority import check_duty
 from gateway.pipeline.commands.checks import (
     Queue,
@@ -40,7 +40,7 @@ from gateway.pipeline.commands.checks import (
 )
 from gateway.pipeline.commands.point_queue import PointQueues, QueueEntry
 from gateway.pipeline.commands.selections import Selections
-from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 
 log = logging.getLogger("gateway.flow.gatekeeper")
 

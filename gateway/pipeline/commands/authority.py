@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.core.command import RefusalCause
-from gateway.core.duty import Duty, Output, OutputGate
+from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.pipeline.commands.checks import Rejection, rejection
 
 ROLE_LOST: Final = rejection("not sent, because this gateway lost the active role", RefusalCause.STANDBY)

@@ -6,25 +6,29 @@ import hmac
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from gateway.config.callers import token_digest
+from gateway.config.resolve.callers import token_digest
 from gateway.config.site import CallerSpec
 from gateway.core.command import RefusalCause
-from gateway.core.layout_index import LayoutIndex
+from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
-from gateway.pipeline.translate.command import (
-    ParsedCommand,
-    RejectedCommand,
-    command_from_fields,
-    parse_command,
-)
-from gateway.pipeline.translate.command_fields import command_id
-from gateway.pipeline.translate.command_group import ParsedMessage, group_from_fields, rejection_status
 from gateway.pipeline.translate.command_value import (
     InvalidPayloadError,
     KindOf,
     describe_input,
     kind_of_type,
     parse_json,
+)
+from gateway.pipeline.translate.commands.command import (
+    ParsedCommand,
+    RejectedCommand,
+    command_from_fields,
+    parse_command,
+)
+from gateway.pipeline.translate.commands.command_fields import command_id
+from gateway.pipeline.translate.commands.command_group import (
+    ParsedMessage,
+    group_from_fields,
+    rejection_status,
 )
 from gateway.pipeline.translate.errors import did_you_mean
 from gateway.pipeline.translate.match import Match, attributes_of

@@ -19,8 +19,8 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
-from gateway.core.duty import Duty
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
+from gateway.core.pair.duty import Duty
 from gateway.core.point import Layout, Point, Value
 from gateway.core.point_kind import PointKind
 from gateway.core.ports import CommandTarget, RoundingTarget
@@ -41,16 +41,16 @@ from gateway.pipeline.commands.submissions import (
     too_many,
 )
 from gateway.pipeline.flow.uplink import CommandMessage
-from gateway.pipeline.translate.command import (
+from gateway.pipeline.translate.command_value import kind_of_type
+from gateway.pipeline.translate.commands.command import (
     ParsedCommand,
     RejectedCommand,
 )
-from gateway.pipeline.translate.command_group import (
+from gateway.pipeline.translate.commands.command_group import (
     ParsedGroup,
     ParsedMessage,
     target_of_message,
 )
-from gateway.pipeline.translate.command_value import kind_of_type
 from gateway.pipeline.views.source import CommandCounts
 
 _LIVE: Final = Arrival()

@@ -16,7 +16,7 @@ from gateway.core.command import (
     RefusalCause,
 )
 from gateway.core.errors import StorageError
-from gateway.core.late_inhibition import HOLDS_ROLE, INHIBITION, with_inhibit_as_cause
+from gateway.core.pair.late_inhibition import HOLDS_ROLE, INHIBITION, with_inhibit_as_cause
 from gateway.core.ports import CommandTarget
 from gateway.pipeline.commands.admission import Admission
 from gateway.pipeline.commands.audit import (

@@ -11,8 +11,8 @@ import msgspec
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import Command, CommandResult, Operation, Outcome, RefusalCause
 from gateway.core.formatting import truncate
-from gateway.core.metrics import Family, Sample
-from gateway.core.token_bucket import TokenBucket
+from gateway.core.health.metrics import Family, Sample
+from gateway.core.timing.token_bucket import TokenBucket
 from gateway.pipeline.translate.command_value import describe_input
 from gateway.pipeline.translate.payload import rfc3339
 from gateway.pipeline.views.source import FailedCommand

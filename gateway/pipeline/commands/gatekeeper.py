@@ -18,7 +18,7 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
-from gateway.core.duty import OutputGate
+from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import CommandTarget
 from gateway.core.pulses import BusyTarget
 from gateway.core.role import Role
@@ -48,7 +48,7 @@ from gateway.pipeline.commands.ledger import Ledger
 from gateway.pipeline.commands.memory import ACCEPTED_MAX
 from gateway.pipeline.commands.selections import SELECTIONS_MAX, Selections
 from gateway.pipeline.commands.sharing import IdSharing
-from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 
 _WITHDRAWN: Final = frozenset({RefusalCause.INHIBITED, RefusalCause.STANDBY})
 

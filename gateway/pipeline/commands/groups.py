@@ -42,8 +42,8 @@ from gateway.pipeline.commands.execution import Execution, Progress, interrupted
 from gateway.pipeline.commands.group_result import combine, part_id
 from gateway.pipeline.commands.ledger import Ledger
 from gateway.pipeline.commands.point_queue import QueueEntry
-from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
-from gateway.pipeline.translate.command_group import ParsedGroup
+from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.commands.command_group import ParsedGroup
 
 
 class _Part(msgspec.Struct, frozen=True):

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.field_points import FieldPoint
+from gateway.config.resolve.field_points import FieldPoint
 from gateway.core.point import Value
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem

@@ -7,13 +7,13 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.eager import start_eagerly
+from gateway.aio.tasks.eager import start_eagerly
 from gateway.core.clock import Clock
 from gateway.core.command import (
     CommandResult,
     Outcome,
 )
-from gateway.core.duty import Output
+from gateway.core.pair.duty import Output
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
 from gateway.pipeline.commands.rules import CompiledRule
@@ -24,11 +24,11 @@ from gateway.pipeline.commands.submissions import (
     too_many,
 )
 from gateway.pipeline.flow.uplink import CommandMessage
-from gateway.pipeline.translate.command import (
+from gateway.pipeline.translate.commands.command import (
     PAYLOAD_BYTES_MAX,
     RejectedCommand,
 )
-from gateway.pipeline.translate.command_group import (
+from gateway.pipeline.translate.commands.command_group import (
     ParsedMessage,
     target_of_message,
 )

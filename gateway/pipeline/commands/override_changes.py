@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from gateway.core.change_plan import Change, Consequence, Impact
-from gateway.core.owner_names import OwnerNames
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.changes.owner_names import OwnerNames
 from gateway.pipeline.commands.override_targets import substitute_as
 from gateway.pipeline.commands.overrides import ManualOverrides
 

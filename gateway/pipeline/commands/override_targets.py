@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.config.field_points import FieldPoints
+from gateway.config.resolve.field_points import FieldPoints
+from gateway.core.changes.removal import name_list
 from gateway.core.point import Point, Value, ValueType
-from gateway.core.removal import name_list
 from gateway.pipeline.commands.interventions import Intervention, Kind
 from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, OverrideValue, mark_substituted
 from gateway.pipeline.translate.stored_units import convert_stored, is_unit_changed

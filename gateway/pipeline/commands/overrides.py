@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.environment import current_environment
-from gateway.config.field_points import FieldPoints
+from gateway.config.resolve.field_points import FieldPoints
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError

@@ -18,19 +18,19 @@ from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.core.poison import PoisonInputError, isolated
 from gateway.pipeline.flow.uplink import CommandMessage
-from gateway.pipeline.translate.command import (
+from gateway.pipeline.translate.command_value import KindOf
+from gateway.pipeline.translate.commands.command import (
     STATUS_CODES,
     CommandSpec,
     ParsedCommand,
     RejectedCommand,
     build_reply,
 )
-from gateway.pipeline.translate.command_group import (
+from gateway.pipeline.translate.commands.command_group import (
     ParsedGroup,
     ParsedMessage,
     rejection_status,
 )
-from gateway.pipeline.translate.command_value import KindOf
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.one_topic import METHOD_RESPONSES, with_status

@@ -12,9 +12,9 @@ import msgspec
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
-from gateway.core.duty import Output, OutputGate
 from gateway.core.errors import StorageError
-from gateway.core.late_inhibition import INHIBITION
+from gateway.core.pair.duty import Output, OutputGate
+from gateway.core.pair.late_inhibition import INHIBITION
 from gateway.core.ports import CommandTarget, SelectTarget
 from gateway.pipeline.commands.authority import ROLE_LOST, late_check
 from gateway.pipeline.commands.checks import Rejection, rejection

@@ -15,16 +15,16 @@ from gateway.core.command import (
     Policy,
     RefusalCause,
 )
-from gateway.core.duty import Duty
+from gateway.core.pair.duty import Duty
 from gateway.core.ports import CommandTarget
 from gateway.core.role import Role
 from gateway.pipeline.commands.execution import Progress
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
-from gateway.pipeline.translate.command import (
+from gateway.pipeline.translate.commands.command import (
     ParsedCommand,
     RejectedCommand,
 )
-from gateway.pipeline.translate.command_group import (
+from gateway.pipeline.translate.commands.command_group import (
     ParsedGroup,
     ParsedMessage,
     target_of_message,

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from gateway.config.field_points import FieldPoints
+from gateway.config.resolve.field_points import FieldPoints
+from gateway.config.resolve.write_meanings import write_meaning
 from gateway.config.site import Site
-from gateway.config.write_meanings import write_meaning
-from gateway.core.layout_index import LayoutIndex
+from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout
 from gateway.core.role import Role
 from gateway.pipeline.commands.checks import Queue, Writable

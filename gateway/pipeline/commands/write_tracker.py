@@ -11,11 +11,11 @@ from gateway.config.site import Site
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.command import Command, CommandResult, Operation, Outcome
-from gateway.core.conversion import is_current
 from gateway.core.point import Value
 from gateway.core.ports import CommandTarget
 from gateway.core.snapshot import Reading, Snapshot
-from gateway.core.written_values import is_same_value
+from gateway.core.values.conversion import is_current
+from gateway.core.values.written_values import is_same_value
 from gateway.pipeline.commands.read_requests import INTERVAL_S, ReadRequests
 from gateway.pipeline.flow.image import Image
 

@@ -16,8 +16,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from gateway.core.changes.outline import identifying_ports
 from gateway.core.identity import Entry, match
-from gateway.core.outline import identifying_ports
 from gateway.pipeline.plan.consumers import Consumer
 
 

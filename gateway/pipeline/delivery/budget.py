@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.slow_lines import Budget
+from gateway.config.keys.slow_lines import Budget
 from gateway.core.clock import NS_PER_S
 from gateway.pipeline.delivery.throttling import ThrottlingLevel
 

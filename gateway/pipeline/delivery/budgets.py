@@ -13,8 +13,8 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.keys.zones import load_zone
 from gateway.config.site import Site
-from gateway.config.zones import load_zone
 from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms, uplink_source
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -24,8 +24,8 @@ from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.delivery.budget import ALARM_AT, BudgetMeter, BudgetUse
 from gateway.pipeline.delivery.budget_file import BudgetFile
 from gateway.pipeline.delivery.throttling import ThrottlingLevel
-from gateway.pipeline.flow.downsampling import Downsampler
 from gateway.pipeline.flow.outbox import Outbox
+from gateway.pipeline.flow.reporting.downsampling import Downsampler
 from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.pipeline.views.source import BudgetStatus
 

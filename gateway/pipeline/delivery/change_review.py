@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
-from gateway.core.change_plan import Change, Consequence, Impact
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.changes.outline import Succession
 from gateway.core.formatting import format_count
-from gateway.core.outline import Succession
 from gateway.pipeline.delivery.assignment import Assignment, assign
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.renamed_layout import REMOVED_SUFFIX, has_same_identity

@@ -12,7 +12,7 @@ from gateway.aio.environment import current_environment
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
-from gateway.pipeline.flow.counters import Count, CounterFile
+from gateway.pipeline.flow.calculated.counters import Count, CounterFile
 
 _log = logging.getLogger("gateway.counters")
 SAVE_EVERY_NS: Final = 60_000_000_000  # the most that a power cut loses of a counter; limits memory card wear

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.config.site import PublishRule, Site
 from gateway.core.bounded import Level
 from gateway.core.point import Layout, Priority

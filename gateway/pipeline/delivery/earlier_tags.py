@@ -14,12 +14,12 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
-from gateway.config.outlines import encoded_outline, outline_of
+from gateway.aio.tasks.threads import Worker
+from gateway.config.resolve.outlines import encoded_outline, outline_of
 from gateway.config.site import Site
 from gateway.core.batch import Batch
+from gateway.core.changes.outline import DeviceOutline, Outline, Succession
 from gateway.core.errors import StorageError
-from gateway.core.outline import DeviceOutline, Outline, Succession
 from gateway.core.point import Layout
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position

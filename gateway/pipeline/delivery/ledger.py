@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.core.accounting import Account, DropReason, ReceiverKind, RecordCounts
+from gateway.core.health.accounting import Account, DropReason, ReceiverKind, RecordCounts
 from gateway.core.point import Priority
 from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.flow.outbox import Outbox

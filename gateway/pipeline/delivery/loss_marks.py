@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from gateway.core.accounting import DataLoss, DropReason, ReceiverKind
 from gateway.core.errors import StorageError
+from gateway.core.health.accounting import DataLoss, DropReason, ReceiverKind
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.marker_files import MarkerFiles
 from gateway.disk.state_directory import UNSAVED_LOSSES

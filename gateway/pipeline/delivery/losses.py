@@ -14,10 +14,10 @@ from typing import Final, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
-from gateway.core.accounting import DataLoss, DataLosses, DropReason, ReceiverKind
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import StorageError, StorageFull
 from gateway.core.formatting import rfc3339
+from gateway.core.health.accounting import DataLoss, DataLosses, DropReason, ReceiverKind
 from gateway.core.service import Part, ServiceHealth
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile

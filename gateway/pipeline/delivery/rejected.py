@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from gateway.aio.environment import current_environment
-from gateway.core.accounting import DropReason, RecordCounts
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import StorageError
+from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.core.tasks import Launch, RunInThread
 from gateway.pipeline.delivery.rejected_changes import Changes, Contents, Read, RejectedBuffer, SavedTopic
 from gateway.pipeline.delivery.rejected_counts import RejectedCounts

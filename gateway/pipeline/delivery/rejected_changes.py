@@ -8,8 +8,8 @@ from typing import TypeAlias
 
 import msgspec
 
-from gateway.core.accounting import DropReason
 from gateway.core.clock import NS_PER_S
+from gateway.core.health.accounting import DropReason
 from gateway.pipeline.flow.outbox import Position
 from gateway.pipeline.flow.rejected import RejectedMessage
 

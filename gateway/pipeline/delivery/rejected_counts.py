@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from gateway.core.accounting import DropReason, RecordCounts
+from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.pipeline.delivery.rejected_changes import RecordKey, RemovedMessage
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.rejected import RejectedMessage

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from gateway.aio.environment import current_environment
-from gateway.core.accounting import DropReason
+from gateway.core.health.accounting import DropReason
 from gateway.disk.database import storage_errors, transaction
 from gateway.pipeline.delivery.rejected_changes import (
     Changes,

@@ -7,7 +7,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final
 
-from gateway.core.outline import Outline, Succession
+from gateway.core.changes.outline import Outline, Succession
 
 
 class StepwiseSuccession(Succession):

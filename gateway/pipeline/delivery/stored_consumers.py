@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.config.site import Site
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
+from gateway.config.keys.publish import Publish
 from gateway.config.model import Model
-from gateway.config.publish import Publish
 from gateway.config.site import PublishRule, Site
 from gateway.core.errors import StorageError
 from gateway.disk.atomic_file import AtomicFile

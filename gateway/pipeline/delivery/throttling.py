@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.publish import Publish
-from gateway.config.slow_lines import SlowReport
+from gateway.config.keys.publish import Publish
+from gateway.config.keys.slow_lines import SlowReport
 from gateway.core.point import Priority
 from gateway.pipeline.delivery.deliveries import Delivery
 from gateway.pipeline.flow.hub import Hub

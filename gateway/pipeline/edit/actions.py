@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from gateway.config.document_edits import Lookup
-from gateway.core.document_editing import EditPath, PendingWrite, Placeholder, Scope, TextTemplate
-from gateway.core.regular_expression import RegularExpression, Template
+from gateway.core.documents.document_editing import EditPath, PendingWrite, Placeholder, Scope, TextTemplate
+from gateway.core.matching.regular_expression import RegularExpression, Template
 from gateway.pipeline.edit.run import Condition, Run, WouldBlockError
 from gateway.pipeline.edit.times import TimeConverter
 

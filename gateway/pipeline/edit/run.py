@@ -6,8 +6,8 @@ import hashlib
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias, cast
 
-from gateway.core.document import BinaryKind
-from gateway.core.document_editing import (
+from gateway.core.documents.document import BinaryKind
+from gateway.core.documents.document_editing import (
     Content,
     Draft,
     EditableKind,
@@ -18,10 +18,10 @@ from gateway.core.document_editing import (
     SegmentedDraft,
     SegmentedKind,
 )
-from gateway.core.document_envelope import NO_ENVELOPE
-from gateway.core.document_paths import DocumentFilter
+from gateway.core.documents.document_envelope import NO_ENVELOPE
+from gateway.core.documents.document_paths import DocumentFilter
 from gateway.core.errors import StorageError
-from gateway.core.pattern import Where
+from gateway.core.matching.pattern import Where
 from gateway.core.poison import isolated
 
 _UNDECIDED: Final = (

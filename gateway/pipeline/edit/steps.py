@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from gateway.config.document_edits import SEGMENT_ACTIONS, EditStep, LookupTables, Replacement
-from gateway.core.document_editing import (
+from gateway.core.documents.document_editing import (
     ConditionCheckingKind,
     CopyCheckingKind,
     EditableKind,
@@ -19,11 +19,11 @@ from gateway.core.document_editing import (
     SegmentedKind,
     TypedKind,
 )
-from gateway.core.document_envelope import ENVELOPE_PATHS
-from gateway.core.document_paths import DocumentFilter
+from gateway.core.documents.document_envelope import ENVELOPE_PATHS
+from gateway.core.documents.document_paths import DocumentFilter
 from gateway.core.errors import PathPart, Problem, split_found_expected
-from gateway.core.pattern import Where
-from gateway.core.regular_expression import RegularExpression
+from gateway.core.matching.pattern import Where
+from gateway.core.matching.regular_expression import RegularExpression
 from gateway.pipeline.edit import actions
 from gateway.pipeline.edit.consistency import misleading_steps, overlaps
 from gateway.pipeline.edit.run import Action, Condition, Edit, Step

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from gateway.config.document_edits import EditStep
-from gateway.core.document_editing import EditPath, Placeholder, TextTemplate
-from gateway.core.document_envelope import ENVELOPE_PATHS
+from gateway.core.documents.document_editing import EditPath, Placeholder, TextTemplate
+from gateway.core.documents.document_envelope import ENVELOPE_PATHS
 from gateway.core.errors import PathPart
 
 _TOKEN: Final = re.compile(r"(\{\{|\}\})|\{([^{}]+)\}|([^{}]+)|[{}]")

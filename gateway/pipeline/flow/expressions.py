@@ -13,9 +13,9 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import BAD, INVALID, NOT_YET_READ, OUT_OF_RANGE, OVERFLOW, UNCERTAIN, Quality, worst
-from gateway.core.raw_conversion import INTEGER_MAX, INTEGER_MIN, RawConversion, as_element
+from gateway.core.values.raw_conversion import INTEGER_MAX, INTEGER_MIN, RawConversion, as_element
 from gateway.pipeline.flow.raw_values import BlockConversions
-from gateway.pipeline.translate.expression import NAMES, Expression, compile_block
+from gateway.pipeline.translate.expressions.expression import NAMES, Expression, compile_block
 
 CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
     ValueType.BOOL: bool,

@@ -16,19 +16,19 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow import unsynchronised
-from gateway.pipeline.flow.counters import Count
-from gateway.pipeline.flow.event_deadbands import EventDeadbands
-from gateway.pipeline.flow.event_heartbeats import EventHeartbeats
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.virtual import VirtualTags
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.expressions import BlockExpressions
 from gateway.pipeline.flow.frozen_values import FrozenValues, QualityChange
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.late_events import LateCalculation, notify_watchers
 from gateway.pipeline.flow.messages import Message, MessageObservers, MessageRows, join_message
 from gateway.pipeline.flow.outbox import Outbox
 from gateway.pipeline.flow.overrides import Overrides, OverrideValue
 from gateway.pipeline.flow.receipts import COMMITTED, joint_receipt
-from gateway.pipeline.flow.report import (
+from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
+from gateway.pipeline.flow.reporting.event_heartbeats import EventHeartbeats
+from gateway.pipeline.flow.reporting.report import (
     PointReportState,
     Reporter,
     ReportOn,
@@ -36,17 +36,17 @@ from gateway.pipeline.flow.report import (
     split_by_read_time,
 )
 from gateway.pipeline.flow.resettable_counters import ResettableCounters
-from gateway.pipeline.flow.scan_rows import PARTS_STREAM, PartReporter, RowReporter
-from gateway.pipeline.flow.scan_throttle import ScanThrottle, Window
-from gateway.pipeline.flow.source_times import SourceTimes
+from gateway.pipeline.flow.scans.scan_rows import PARTS_STREAM, PartReporter, RowReporter
+from gateway.pipeline.flow.scans.scan_throttle import ScanThrottle, Window
 from gateway.pipeline.flow.staleness import Staleness
-from gateway.pipeline.flow.virtual import VirtualTags
-from gateway.pipeline.flow.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.times import unsynchronised
+from gateway.pipeline.flow.times.late_events import LateCalculation, notify_watchers
+from gateway.pipeline.flow.times.source_times import SourceTimes
 
 if TYPE_CHECKING:
-    from gateway.pipeline.flow.bends import BendReporter
-    from gateway.pipeline.flow.shared_totals import Total
-    from gateway.pipeline.flow.virtual_spans import VirtualTagsWithSpans
+    from gateway.pipeline.flow.calculated.shared_totals import Total
+    from gateway.pipeline.flow.calculated.virtual_spans import VirtualTagsWithSpans
+    from gateway.pipeline.flow.reporting.bends import BendReporter
 
 HOLD_NS_MAX: Final = 20_000_000
 _BLOCKED_WAIT_NS: Final = 1_000_000_000  # retry interval for due reports while the journal is blocked
@@ -111,7 +111,7 @@ def _new_reporter(
         return RowReporter(layout, policy=policy, columns=columns)
     if policy.on is not ReportOn.BEND:
         return Reporter(layout, policy=policy, columns=columns)
-    from gateway.pipeline.flow.bends import BendReporter  # imported only when used
+    from gateway.pipeline.flow.reporting.bends import BendReporter  # imported only when used
 
     return BendReporter(layout, policy=policy, columns=columns)
 
@@ -226,7 +226,7 @@ class Hub:
         self.messages: Final = MessageObservers()
         self._message_parts: list[Batch] | None = None  # set only during `_put_message`
         self.source_times: Final = SourceTimes(clock)
-        self.report_clock: Final = self.source_times.report_clock  # see `gateway.client.device_clock`
+        self.report_clock: Final = self.source_times.report_clock  # see `gateway.kit.device_clock`
         self._timed: Final = self.source_times.timelines
         self.staleness = Staleness({})
         self._read_in_parts: set[Layout] = set()  # their values become stale one by one
@@ -351,7 +351,9 @@ class Hub:
         before, self._virtual, self._late_calculation = self._virtual, None, None
         self._spans = None
         if plan.combined or any(layout.is_of_spans for layout in plan.layouts):
-            from gateway.pipeline.flow.virtual_spans import VirtualTagsWithSpans  # imported only when used
+            from gateway.pipeline.flow.calculated.virtual_spans import (
+                VirtualTagsWithSpans,  # imported only when used
+            )
 
             self._spans = VirtualTagsWithSpans(plan, now_ns=self._clock.monotonic_ns(), counts=counts)
         if plan.points:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from gateway.core.batch import Batch
-from gateway.core.layout_index import LayoutIndex
+from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
 from gateway.core.snapshot import Reading, Snapshot, View, reading_of
 

@@ -15,8 +15,8 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Receipt
 from gateway.core.quality import GOOD, Quality
-from gateway.pipeline.flow.batch_rows import columns_of, item_at, pack_column
-from gateway.pipeline.flow.report import Reporter, ReportPolicy
+from gateway.pipeline.flow.reporting.batch_rows import columns_of, item_at, pack_column
+from gateway.pipeline.flow.reporting.report import Reporter, ReportPolicy
 
 
 class Field(NamedTuple):

@@ -8,15 +8,15 @@ from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
 
-from gateway.core.accounting import DropReason, RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import StorageError
-from gateway.pipeline.flow.downsampling import Downsampler
+from gateway.core.health.accounting import DropReason, RecordCounts
+from gateway.pipeline.flow.calculated.stored_count import StoredCount
 from gateway.pipeline.flow.outbox_entry import Entry as Entry  # noqa: PLC0414 - uplinks import it from here
 from gateway.pipeline.flow.outbox_holes import Hole, Holes
+from gateway.pipeline.flow.reporting.downsampling import Downsampler
 from gateway.pipeline.flow.stored_backlog import Reader, StoredBacklog, StoredRecord
-from gateway.pipeline.flow.stored_count import StoredCount
 from gateway.pipeline.flow.unwritten import UnwrittenRecords
 
 Position: TypeAlias = tuple[int, int]

@@ -6,8 +6,8 @@ from typing import Protocol
 
 import msgspec
 
-from gateway.core.accounting import DropReason, RecordCounts
 from gateway.core.batch import Batch
+from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.disk.record import Position
 
 

@@ -8,7 +8,7 @@ from typing import Final
 from gateway.core.batch import Batch
 from gateway.core.point import Value
 from gateway.core.quality import Quality
-from gateway.core.raw_conversion import RawConversion
+from gateway.core.values.raw_conversion import RawConversion
 
 _Rows = tuple[tuple[Value, ...], Quality | tuple[Quality, ...]]
 

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import msgspec
 
-from gateway.core.accounting import DropReason
+from gateway.core.health.accounting import DropReason
 from gateway.pipeline.flow.outbox import Entry, Position
 
 

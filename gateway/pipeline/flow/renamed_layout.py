@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.batch import Batch
-from gateway.core.outline import Outline, Succession
+from gateway.core.changes.outline import Outline, Succession
 from gateway.core.point import Layout
 
 REMOVED_SUFFIX: Final = "-removed"

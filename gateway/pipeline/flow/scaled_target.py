@@ -12,7 +12,7 @@ from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value
 from gateway.core.ports import CommandTarget, RoundingTarget, SelectTarget, ValidatingTarget
 from gateway.core.pulses import BusyTarget
-from gateway.core.raw_conversion import RawConversion
+from gateway.core.values.raw_conversion import RawConversion
 from gateway.pipeline.flow.expressions import TagExpression, Write
 
 

@@ -15,14 +15,14 @@ import msgspec
 
 from gateway.config.models import Uplink as UplinkModel
 from gateway.config.site import PublishRule, Site, UplinkSpec
-from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival, CommandResult, Policy
 from gateway.core.driver import LinkState
-from gateway.core.duty import OutputGate
 from gateway.core.errors import Problem
+from gateway.core.health.accounting import RecordCounts
+from gateway.core.pair.duty import OutputGate
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.tasks import Launch, RunInThread
@@ -31,8 +31,8 @@ from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.outbox import Outbox, Position
 from gateway.pipeline.flow.rejected import RejectedStore
-from gateway.pipeline.translate.command import RejectedCommand
-from gateway.pipeline.translate.command_group import ParsedMessage
+from gateway.pipeline.translate.commands.command import RejectedCommand
+from gateway.pipeline.translate.commands.command_group import ParsedMessage
 
 if TYPE_CHECKING:  # needed only for an annotation
     from gateway.core.connection_test import Tester

@@ -4,7 +4,7 @@ Values are held (stepped). As in OPC UA Part 13: the value recorded last before 
 unless it is bad (simple bounding values, §3.1.9); Count counts good raw values (§5.4.3.21); minimum and
 maximum include the value held at the start (MinimumActualTime2, §5.4.3.17); the mean weights good values by
 the time they held; uncertain counts as not good (TreatUncertainAsBad, §4.2.1.2). Further functions are those
-of `gateway/core/time_functions.py`.
+of `gateway/core/aggregates/time_functions.py`.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.aggregates.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket, Moment
 from gateway.core.point import Point, Value
 from gateway.core.samples import Sample
-from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
 from gateway.pipeline.journal.span_grid import Spans
 from gateway.pipeline.journal.span_order import SpanOrder
 from gateway.pipeline.journal.span_summary import Elided, Run, Summary, is_outage, is_usable, to_number

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from gateway.core.accounting import DropReason
+from gateway.core.health.accounting import DropReason
 from gateway.disk.record import Position
 from gateway.pipeline.journal.acknowledged import Acknowledged, Range
 from gateway.pipeline.journal.backlog import Backlog

@@ -27,7 +27,7 @@ from gateway.pipeline.journal.columnar.records import columnar_records
 from gateway.pipeline.journal.history import RecoveredState, is_columnar
 from gateway.pipeline.journal.inventory import MissingRange
 from gateway.pipeline.journal.lane_index import LaneIndex
-from gateway.pipeline.journal.lane_inventory import LaneInventory
+from gateway.pipeline.journal.lanes.lane_inventory import LaneInventory
 from gateway.pipeline.journal.reader import Reader, Record
 
 _READ_BYTES: Final = 1 << 20

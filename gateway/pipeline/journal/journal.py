@@ -28,12 +28,12 @@ from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.columnar.scheduler import Compactor
 from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
-from gateway.pipeline.journal.historian import Historian
 from gateway.pipeline.journal.jobs import Jobs, WriteMode
-from gateway.pipeline.journal.lane import Lane, StreamBatch
-from gateway.pipeline.journal.lane_recovery import LaneRecovery
-from gateway.pipeline.journal.lane_scan import HistoryLane
+from gateway.pipeline.journal.lanes.lane import Lane, StreamBatch
+from gateway.pipeline.journal.lanes.lane_recovery import LaneRecovery
 from gateway.pipeline.journal.losses import HistoryCounts, Loss
+from gateway.pipeline.journal.queries.historian import Historian
+from gateway.pipeline.journal.queries.lane_scan import HistoryLane
 from gateway.pipeline.journal.reader import Reader
 from gateway.pipeline.journal.retention import ReferencedFiles, Retention, RetentionStats
 from gateway.pipeline.journal.settings import JournalSettings

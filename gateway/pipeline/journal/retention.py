@@ -15,7 +15,7 @@ from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State
 from gateway.pipeline.journal.disk_shortage import DiskShortage
-from gateway.pipeline.journal.lane_trimming import LaneTrimming
+from gateway.pipeline.journal.lanes.lane_trimming import LaneTrimming
 from gateway.pipeline.journal.losses import LossCause
 from gateway.pipeline.journal.segment_totals import DeliveredSegments
 

@@ -8,12 +8,12 @@ from collections.abc import Mapping, Sequence
 from operator import mul, sub
 from typing import Any, Final, NamedTuple, Self
 
+from gateway.core.aggregates.time_functions import Function, State, Times, join_states
+from gateway.core.aggregates.wide_sum import LARGE, large_quotient
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import COMM_LOST, NOT_YET_READ, STALE, Quality, is_good, of_value
 from gateway.core.samples import Sample
-from gateway.core.time_functions import Function, State, Times, join_states
-from gateway.core.wide_sum import LARGE, large_quotient
 
 
 def is_outage(quality: Quality) -> bool:

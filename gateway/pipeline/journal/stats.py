@@ -6,7 +6,7 @@ import msgspec
 
 from gateway.disk.record import Damage, Position
 from gateway.disk.writer import State
-from gateway.pipeline.journal.lane import Lane
+from gateway.pipeline.journal.lanes.lane import Lane
 from gateway.pipeline.journal.retention import RetentionStats
 
 

@@ -14,14 +14,14 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from gateway.config.documents import DocumentMap
-from gateway.config.ignored import IgnoredFields
-from gateway.core.document import Document
-from gateway.core.document_values import FieldPathPattern, ListingKind, PopulatedValue, Step
+from gateway.config.mapfiles.documents import DocumentMap
+from gateway.config.mapfiles.ignored import IgnoredFields
+from gateway.core.documents.document import Document
+from gateway.core.documents.document_values import FieldPathPattern, ListingKind, PopulatedValue, Step
+from gateway.core.documents.patients import AssignedPatients
 from gateway.core.errors import GatewayError
-from gateway.core.patients import AssignedPatients
 from gateway.pipeline.plan.documents import NO_SYSTEMS, document_translator
-from gateway.pipeline.translate.document_zone import SourceZone
+from gateway.pipeline.translate.documents.document_zone import SourceZone
 
 _DERIVED_UUID: Final = re.compile(rb"[0-9a-f]{8}-[0-9a-f]{4}-5[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}")
 _LAST_DIGIT_OF_TIME: Final = re.compile(r"\d{4}[-\dT:.]*(\d)(?:Z|[+-]\d\d:?\d\d)", re.ASCII)

@@ -10,9 +10,9 @@ from tempfile import TemporaryDirectory
 import msgspec
 
 from gateway.config.load import ConfigErrors, load
-from gateway.config.maps import Case, CaseMismatch, Expected, MapFile, format_frames, is_equal
+from gateway.config.mapfiles.maps import Case, CaseMismatch, Expected, MapFile, format_frames, is_equal
+from gateway.config.parsing.tree import FilePosition, to_python
 from gateway.config.site import DeviceSpec
-from gateway.config.tree import FilePosition, to_python
 from gateway.core.driver import CompiledLink
 from gateway.core.errors import ConfigError, split_found_expected
 from gateway.core.plugin import AddressingCases, CaseCodec

@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.config.cases import CaseMessage
-from gateway.config.maps import is_equal
-from gateway.config.tree import FilePosition
+from gateway.config.mapfiles.cases import CaseMessage
+from gateway.config.mapfiles.maps import is_equal
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import split_found_expected
 
 _ABSENT: Final = "nothing"

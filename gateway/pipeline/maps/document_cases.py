@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from gateway.config.documents import DocumentCase, DocumentMap, load_document_map
-from gateway.config.tree import FilePosition
-from gateway.core.document import BinaryKind, Document
-from gateway.core.patients import Patient
+from gateway.config.mapfiles.documents import DocumentCase, DocumentMap, load_document_map
+from gateway.config.parsing.tree import FilePosition
+from gateway.core.documents.document import BinaryKind, Document
+from gateway.core.documents.patients import Patient
 from gateway.pipeline.maps.difference import (
     CaseResults,
     Difference,
@@ -19,7 +19,7 @@ from gateway.pipeline.maps.difference import (
     compare_messages,
 )
 from gateway.pipeline.plan.documents import as_bytes, document_translator
-from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessage
+from gateway.pipeline.translate.documents.document import DocumentTranslator, WrittenMessage
 
 
 def run_document_cases(path: Path) -> CaseResults:

@@ -11,10 +11,10 @@ from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality
-from gateway.pipeline.flow.virtual import VirtualTags
-from gateway.pipeline.flow.virtual_plan import VirtualPlan
-from gateway.pipeline.plan.expressions import Expressions, compile_expressions
-from gateway.pipeline.plan.virtual import compile_virtual
+from gateway.pipeline.flow.calculated.virtual import VirtualTags
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
+from gateway.pipeline.plan.calculated.expressions import Expressions, compile_expressions
+from gateway.pipeline.plan.calculated.virtual import compile_virtual
 
 NEVER_READ = (None, BAD | NOT_YET_READ)
 Readings = dict[str, tuple[Value, Quality]]

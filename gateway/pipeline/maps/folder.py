@@ -6,8 +6,8 @@ import contextlib
 from collections.abc import Container, Iterator
 from pathlib import Path
 
-from gateway.config.document_maps import DIRECTORY, PATTERN
-from gateway.config.maps import Maps, load_map
+from gateway.config.mapfiles.document_maps import DIRECTORY, PATTERN
+from gateway.config.mapfiles.maps import Maps, load_map
 from gateway.core.errors import ConfigError
 from gateway.pipeline.maps.device_cases import compile_test_map, run_cases
 from gateway.pipeline.maps.document_cases import document_case_failures

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from gateway.config.cases import CaseMessage, SiteCase, case_files, load_cases
-from gateway.config.edit_cases import EditCase
 from gateway.config.files import MAIN_FILE
 from gateway.config.load import load
-from gateway.config.maps import format_frames
+from gateway.config.mapfiles.cases import CaseMessage, SiteCase, case_files, load_cases
+from gateway.config.mapfiles.edit_cases import EditCase
+from gateway.config.mapfiles.maps import format_frames
 from gateway.config.site import BridgeRule, CommandRule, PublishRule, Site
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
@@ -26,9 +26,9 @@ from gateway.pipeline.maps.difference import (
 )
 from gateway.pipeline.plan.bridges import bridge_name
 from gateway.pipeline.plan.compiled import Compiled, compile_site
-from gateway.pipeline.plan.dry_run import DryRun, DryRunMessage
+from gateway.pipeline.plan.estimates.dry_run import DryRun, DryRunMessage
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.translate.command_payload import PARSERS
+from gateway.pipeline.translate.commands.command_payload import PARSERS
 from gateway.pipeline.translate.encoding import encoding_of
 from gateway.pipeline.translate.payload import OBJECT_FORMATS, Format
 

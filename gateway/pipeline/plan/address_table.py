@@ -6,7 +6,7 @@ import msgspec
 
 from gateway.config.site import ExposedPoint, Site
 from gateway.core.formatting import exact
-from gateway.core.scale import Scale
+from gateway.core.values.scale import Scale
 from gateway.pipeline.plan.signal_list import source_of
 
 

@@ -9,17 +9,17 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.bridge_types import is_impulse, is_operated, kind_problem, state_conversion
-from gateway.config.bridges import DeviceBridge
-from gateway.config.calculated import CalculatedTag
-from gateway.config.field_points import FieldPoints
+from gateway.config.resolve.bridge_types import is_impulse, is_operated, kind_problem, state_conversion
+from gateway.config.resolve.bridges import DeviceBridge
+from gateway.config.resolve.calculated import CalculatedTag
+from gateway.config.resolve.field_points import FieldPoints
+from gateway.config.resolve.write_meanings import write_meaning
 from gateway.config.site import BridgedPoint, BridgeRule, DeviceSpec, ExposedPoint, Site
 from gateway.config.tag import Tag
-from gateway.config.write_meanings import write_meaning
 from gateway.core import quality as q
 from gateway.core.driver import CompiledLink
 from gateway.core.errors import Problem
-from gateway.core.layout_index import LayoutIndex
+from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout
 from gateway.core.point_kind import PointKind
 from gateway.pipeline.bridges.route import (
@@ -31,13 +31,13 @@ from gateway.pipeline.bridges.route import (
     Route,
     TargetKind,
 )
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.hub import Stream
-from gateway.pipeline.flow.report import ReportPolicy
-from gateway.pipeline.flow.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.reporting.report import ReportPolicy
 from gateway.pipeline.plan.flow_graph import shortest_path
 from gateway.pipeline.plan.subscriptions import to_report_policy
-from gateway.pipeline.translate.expression import KIND_OF, ExpressionError, compile_expression
-from gateway.pipeline.translate.expression_inverse import invert
+from gateway.pipeline.translate.expressions.expression import KIND_OF, ExpressionError, compile_expression
+from gateway.pipeline.translate.expressions.expression_inverse import invert
 
 CYCLE_SHOWN_MAX: Final = 12  # maximum number of points listed for a cycle
 

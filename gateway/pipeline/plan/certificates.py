@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
-from gateway.config.links import named_files
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.config.resolve.links import named_files
 from gateway.config.site import Site
 
 if TYPE_CHECKING:

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
-from gateway.config.bounded_read import digest_of_file
-from gateway.config.device_tags import summary_of
-from gateway.config.devices import scan_names
 from gateway.config.load import ConfigErrors
-from gateway.config.packages import PluginError
+from gateway.config.parsing.bounded_read import digest_of_file
+from gateway.config.parsing.sources import Sources
+from gateway.config.plugins.packages import PluginError
+from gateway.config.resolve.devices import scan_names
 from gateway.config.site import DeviceSpec, LinkSpec, Site
-from gateway.config.sources import Sources
+from gateway.config.tags.device_tags import summary_of
 from gateway.core.driver import (
     AdaptingLink,
     CompiledLink,
@@ -29,14 +29,16 @@ from gateway.pipeline.bridges.route import BridgePlan
 from gateway.pipeline.commands.checks import Writable
 from gateway.pipeline.commands.rules import check_commands
 from gateway.pipeline.commands.writables import Writables
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.resettable_counters import CounterBlock
 from gateway.pipeline.flow.uplink import ChecksLayouts, CompiledUplink
-from gateway.pipeline.flow.virtual_plan import VirtualPlan
 from gateway.pipeline.journal.copies import Copies
 from gateway.pipeline.plan.bridges import compile_bridges
+from gateway.pipeline.plan.calculated.expressions import Expressions, compile_expressions
+from gateway.pipeline.plan.calculated.resettable_counters import resettable_counter_blocks
+from gateway.pipeline.plan.calculated.virtual import compile_virtual
 from gateway.pipeline.plan.disabled import DisabledLink, disabled_layouts
-from gateway.pipeline.plan.expressions import Expressions, compile_expressions
 from gateway.pipeline.plan.history_rule import history_copies, history_streams
 from gateway.pipeline.plan.loops import check_loops
 from gateway.pipeline.plan.notes import note_layouts
@@ -50,15 +52,13 @@ from gateway.pipeline.plan.presentation import (
     with_current_labels,
     with_current_uids,
 )
-from gateway.pipeline.plan.resettable_counters import resettable_counter_blocks
 from gateway.pipeline.plan.rules import check_rules
 from gateway.pipeline.plan.source_filters import limit_source_filters
 from gateway.pipeline.plan.supplied import supplied_layouts
 from gateway.pipeline.plan.uplink_plugins import compile_uplink
-from gateway.pipeline.plan.virtual import compile_virtual
 
 if TYPE_CHECKING:  # not imported at run time unless the site has windows
-    from gateway.pipeline.plan.window_groups import GroupedWindowTags
+    from gateway.pipeline.plan.calculated.window_groups import GroupedWindowTags
     from gateway.pipeline.windows.plan import WindowPlan
 
 Plan = TypeVar("Plan")
@@ -201,7 +201,7 @@ def compile_site(
     layouts.extend(virtual.layouts)
     windows = None
     if grouped:
-        from gateway.pipeline.plan.windows import compile_windows
+        from gateway.pipeline.plan.calculated.windows import compile_windows
 
         windows, window_problems = compile_windows(site, grouped, [*read, *virtual.layouts], virtual)
         problems.extend(window_problems)
@@ -288,7 +288,7 @@ def _grouped_windows(site: Site, previous: Iterable[Layout]) -> Sequence[Grouped
     """Group the site's window tags. The windows module is imported only if there are any."""
     if not site.has_windows:
         return ()
-    from gateway.pipeline.plan.window_groups import group_windows
+    from gateway.pipeline.plan.calculated.window_groups import group_windows
 
     return group_windows(site, previous)
 

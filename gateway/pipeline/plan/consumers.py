@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 
 from gateway.config.model import uid_of
-from gateway.config.outlines import outline_of
+from gateway.config.resolve.outlines import outline_of
 from gateway.config.site import Site
-from gateway.core.outline import Outline
+from gateway.core.changes.outline import Outline
 from gateway.core.point import Priority
 from gateway.pipeline.plan.receivers import Receiver, receiver_of
 from gateway.pipeline.plan.subscriptions import (

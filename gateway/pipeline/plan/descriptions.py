@@ -8,7 +8,7 @@ from gateway.core.explain_steps import StepValue
 from gateway.core.formatting import exact
 from gateway.core.point import Value
 from gateway.core.quality import Quality
-from gateway.pipeline.flow.report import PointReportState, ReportOn, ReportPolicy
+from gateway.pipeline.flow.reporting.report import PointReportState, ReportOn, ReportPolicy
 from gateway.pipeline.translate.payload import encode
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from gateway.core.document import DocumentKind
+from gateway.core.documents.document import DocumentKind
 from gateway.pipeline.plan.plugins import document_types, driver_plugin
 
 _JSON: Final = "json"  # built in; belongs to no driver
@@ -16,7 +16,7 @@ class DocumentKinds(Mapping[str, DocumentKind]):
 
     def __getitem__(self, name: str) -> DocumentKind:
         if name == _JSON:
-            from gateway.pipeline.translate.json_document import KIND
+            from gateway.pipeline.translate.documents.json_document import KIND
 
             return KIND
         kind = driver_plugin(document_types()[name]).document(name)

@@ -7,12 +7,18 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
-from gateway.config.documents import DocumentMap
+from gateway.config.mapfiles.documents import DocumentMap
+from gateway.core.documents.patients import AssignedPatients
 from gateway.core.errors import ConfigError, Problem
-from gateway.core.patients import AssignedPatients
 from gateway.pipeline.plan.document_kinds import DocumentKinds
-from gateway.pipeline.translate.document import DocumentTranslator, compile_document_map
-from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
+from gateway.pipeline.translate.documents.document import DocumentTranslator, compile_document_map
+from gateway.pipeline.translate.documents.document_spec import (
+    DocumentSpec,
+    FieldSpec,
+    Form,
+    OutputSpec,
+    SetSpec,
+)
 from gateway.pipeline.translate.errors import RuleError
 
 SYSTEMS: Final = "systems"  # site-defined table: authority and code system names → URIs

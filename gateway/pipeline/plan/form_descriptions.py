@@ -10,7 +10,7 @@ import sys
 
 import msgspec
 
-from gateway.config.forms import describe_forms
+from gateway.config.editing.forms import describe_forms
 from gateway.pipeline.plan.kinds import kinds
 
 

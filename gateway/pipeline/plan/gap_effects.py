@@ -6,9 +6,9 @@ import ast
 from collections.abc import Iterable
 from typing import Final
 
-from gateway.core.time_spans import GapEffect
-from gateway.pipeline.flow.virtual_plan import VirtualPlan, VirtualPoint
-from gateway.pipeline.plan.linear_terms import input_name, linear_terms
+from gateway.core.aggregates.time_spans import GapEffect
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan, VirtualPoint
+from gateway.pipeline.plan.calculated.linear_terms import input_name, linear_terms
 from gateway.pipeline.windows.plan import WindowPlan
 
 _LOWERED: Final = frozenset({"count", "delta", "hours", "starts", "stuck", "sum", "total"})

@@ -6,10 +6,10 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from gateway.config.served_tables import numbered_points, source_tag
+from gateway.config.resolve.served_tables import numbered_points, source_tag
 from gateway.config.site import ExposedPoint, Site, TagSpec
+from gateway.core.changes.served_table import HELD_PREFIX
 from gateway.core.point import Layout
-from gateway.core.served_table import HELD_PREFIX
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.plugins import load_server_compiler
 

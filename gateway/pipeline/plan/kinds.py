@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from drivers.kinds import DEFAULT_DRIVER, SHIPPED_DRIVERS
 from gateway.config.kinds import DocumentModels, DriverModels, Kinds
-from gateway.config.maps import installed_maps
+from gateway.config.mapfiles.maps import installed_maps
 from gateway.disk.state_directory import default_state_dir
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from gateway.pipeline.plan.plugins import (

@@ -10,14 +10,14 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
-from gateway.config.loops import CommandOutput, TopicInput, TopicLink, TopicUplink
-from gateway.config.selection import attributes_of
+from gateway.config.resolve.loops import CommandOutput, TopicInput, TopicLink, TopicUplink
+from gateway.config.resolve.selection import attributes_of
 from gateway.config.site import CommandRule, DeviceSpec, PublishRule, Site
 from gateway.core.command_topics import REQUEST
 from gateway.core.errors import PathPart, Problem
-from gateway.core.pattern import EXCLUDE, glob
+from gateway.core.matching.pattern import EXCLUDE, glob
 from gateway.core.point import INTERNAL_PREFIX, Layout
-from gateway.pipeline.flow.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.plan.bridges import CYCLE_SHOWN_MAX
 from gateway.pipeline.plan.filter_tree import UNKNOWN, FilterTree, covers, may_be_equal
 from gateway.pipeline.plan.flow_graph import components, shortest_path

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from gateway.config.feature_sections import describe_failure, describe_skipped_section, is_shipped
-from gateway.config.features import InstalledFeature, features
-from gateway.config.packages import PluginError, load_guarded
+from gateway.config.plugins.feature_sections import describe_failure, describe_skipped_section, is_shipped
+from gateway.config.plugins.features import InstalledFeature, features
+from gateway.config.plugins.packages import PluginError, load_guarded
 from gateway.config.site import Site
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
-from gateway.pipeline.flow.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 
 if TYPE_CHECKING:
     from gateway.pipeline.windows.plan import WindowPlan

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 import msgspec
 
-from gateway.config.device_tags import DeviceTags
 from gateway.config.site import DeviceSpec, Site, TagSpec
+from gateway.config.tags.device_tags import DeviceTags
 from gateway.core.identity import NO_UIDS
 from gateway.core.point import DevicePoints, Layout, Point, TemplatePoints
 

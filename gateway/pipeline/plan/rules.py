@@ -7,20 +7,20 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TypeAlias
 
-from gateway.config.publish import Publish
+from gateway.config.keys.publish import Publish
 from gateway.config.site import PublishRule, Site
 from gateway.config.site_section import EventRule
 from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
-from gateway.pipeline.flow.batch_rows import columns_of
+from gateway.pipeline.flow.reporting.batch_rows import columns_of
 from gateway.pipeline.flow.uplink import Route
 from gateway.pipeline.plan.presentation import with_current_labels
 from gateway.pipeline.plan.subscriptions import rule_subscription, stream_name
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.payload import Format, TimeUnit
-from gateway.pipeline.translate.plan import Message, Plan, compile_rule
+from gateway.pipeline.translate.plans.plan import Message, Plan, compile_rule
 from gateway.pipeline.translate.rule import RuleSpec, default_fields, default_time
 from gateway.pipeline.translate.translator import TranslationMap, compile_map
 

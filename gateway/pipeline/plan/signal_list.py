@@ -7,12 +7,12 @@ from types import MappingProxyType
 
 import msgspec
 
-from gateway.config.calculated import CalculatedTag, ResettableCounterTag
+from gateway.config.resolve.calculated import CalculatedTag, ResettableCounterTag
 from gateway.config.site import Site, TagSpec
 from gateway.core.formatting import exact
 from gateway.core.point import INTERNAL_PREFIX, Point
 from gateway.pipeline.plan.planners import Planners
-from gateway.pipeline.plan.spreadsheet import Cell
+from gateway.pipeline.plan.tables.spreadsheet import Cell
 
 HEADINGS = (
     "tag", "description", "type", "unit", "low", "high", "texts", "write", "protocol", "link", "station",

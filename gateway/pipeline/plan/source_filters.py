@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from gateway.config.site import Site
 from gateway.core.driver import CompiledLink, SourceFilteringLink
-from gateway.pipeline.flow.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 
 if TYPE_CHECKING:
     from gateway.pipeline.windows.plan import WindowPlan

@@ -8,14 +8,14 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.keys.publish import Buffer, Report
 from gateway.config.models import EventServerLink
-from gateway.config.publish import Buffer, Report
 from gateway.config.server_events import server_events
 from gateway.config.site import LinkSpec, PublishRule, Site
 from gateway.config.site_section import EventRule
 from gateway.core.point import Layout, Priority
 from gateway.pipeline.flow.outbox import Replay
-from gateway.pipeline.flow.report import ReportOn, ReportPolicy
+from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match, select

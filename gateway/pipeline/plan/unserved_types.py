@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.config.selection import declared_tags
+from gateway.config.resolve.selection import declared_tags
 from gateway.config.site import ExposedPoint, Site
 from gateway.core.errors import Problem
 from gateway.core.formatting import first_few

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from gateway.config.models import Uplink as UplinkModel
-from gateway.config.packages import PluginError, load_guarded, load_plugin, package_name
+from gateway.config.plugins.packages import PluginError, load_guarded, load_plugin, package_name
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
 from gateway.pipeline.flow.uplink import CONTRACT, CompiledUplink, Uplink, UplinkPlugin, UplinkPorts

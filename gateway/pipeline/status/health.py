@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from gateway.config.features import features
+from gateway.config.plugins.features import features
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.formatting import duration

@@ -7,19 +7,19 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from gateway.aio.threads import Worker
-from gateway.config.journal import JournalSection
+from gateway.aio.tasks.threads import Worker
+from gateway.config.keys.journal import JournalSection
 from gateway.core.bounded import Bound, Level
+from gateway.core.changes.removal import name_list
 from gateway.core.clock import Clock
-from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import StorageError
 from gateway.core.formatting import rfc3339
+from gateway.core.health.components import Component, ComponentKind
 from gateway.core.history import HistoryQuery, Page
-from gateway.core.removal import name_list
 from gateway.core.service import HEALTHY, Service, ServiceHealth
 from gateway.disk.ownerless import KEEP_DAYS
-from gateway.pipeline.journal.historian import HistoryError, Pages, RunningEpoch
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.queries.historian import HistoryError, Pages, RunningEpoch
 from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.plan.subscriptions import LANES
 from gateway.pipeline.status.recorded_tags import ConfiguredTags, RecordedTags

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from gateway.core.change_plan import Change, Consequence, Impact
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.changes.outline import Succession, TagOutline
 from gateway.core.clock import NS_PER_S
 from gateway.core.formatting import duration, size
-from gateway.core.outline import Succession, TagOutline
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.journal.journal import Journal
-from gateway.pipeline.plan.history_facts import HistoryFacts
+from gateway.pipeline.plan.changes.history_facts import HistoryFacts
 from gateway.pipeline.translate.match import Match
 from gateway.pipeline.views.history_names import is_convertible
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from gateway.core.clock import NS_PER_S
 from gateway.core.driver import ConcurrentLink, LinkReport, PolledLink
-from gateway.pipeline.plan.costs import in_flight_advice, suggest_in_flight
+from gateway.pipeline.plan.estimates.costs import in_flight_advice, suggest_in_flight
 
 LATE_FOR_NS: Final = 10 * NS_PER_S  # scans must be skipped over this long, so that one delay gives no advice
 QUIET_NS: Final = 30 * NS_PER_S  # the advice ends this long after the last skipped scan, plus two periods

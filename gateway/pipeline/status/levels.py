@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from gateway.core.bounded import Bound, Level
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
 
 
 def queue_metric_families(levels: Iterable[Level]) -> Iterator[Family]:

@@ -12,9 +12,9 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.crashes import TaskProblem
+from gateway.aio.tasks.crashes import TaskProblem
 from gateway.core.clock import Clock
-from gateway.core.components import Component, ComponentKind, ComponentState
+from gateway.core.health.components import Component, ComponentKind, ComponentState
 from gateway.core.service import Part
 from gateway.pipeline.status.verdicts import Tracker, Verdict, describe
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.logs import format_message
+from gateway.aio.host.logs import format_message
 
 LINES_MAX: Final = 1000
 CHARACTERS_MAX: Final = 2000  # per line; tracebacks can be long

@@ -11,11 +11,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.outlines import outline_of
+from gateway.config.resolve.outlines import outline_of
 from gateway.config.site import Site
+from gateway.core.changes.outline import DeviceOutline, Outline, Succession, TagOutline
 from gateway.core.errors import StorageError
 from gateway.core.identity import Entry, Uids
-from gateway.core.outline import DeviceOutline, Outline, Succession, TagOutline
 from gateway.core.point import Layout, Point
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem

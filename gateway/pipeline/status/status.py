@@ -9,15 +9,15 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.crashes import TaskProblem
-from gateway.aio.logs import extra_fields
+from gateway.aio.host.logs import extra_fields
+from gateway.aio.tasks.crashes import TaskProblem
 from gateway.config.site import Site
-from gateway.core.accounting import Account
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.formatting import rfc3339
 from gateway.core.frames import FrameLog, FrameSource
-from gateway.core.metrics import Family
-from gateway.core.rates import Rates
+from gateway.core.health.accounting import Account
+from gateway.core.health.metrics import Family
+from gateway.core.health.rates import Rates
 from gateway.core.service import Part
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.status.frame_capture import FrameCapture

@@ -7,11 +7,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.crashes import CrashLoop, TaskProblem
+from gateway.aio.tasks.crashes import CrashLoop, TaskProblem
 from gateway.core.clock import NS_PER_S
-from gateway.core.components import Component, ComponentState
 from gateway.core.formatting import count, duration
-from gateway.core.fullness import Fullness
+from gateway.core.health.components import Component, ComponentState
+from gateway.core.health.fullness import Fullness
 
 LATE_NS: Final = 120 * NS_PER_S
 """A component falls behind if its oldest pending work has this age, and its backlog is growing."""

@@ -1,4 +1,4 @@
 """Converts values to topics and payloads, and payloads to commands, without I/O.
 
-Start with `translator`; `expression` evaluates expressions.
+Start with `translator`; `expressions.expression` evaluates expressions.
 """

@@ -6,7 +6,7 @@ import struct
 from collections.abc import Callable
 from typing import Final
 
-from gateway.core.float32 import shortest_singles
+from gateway.core.encoding.float32 import shortest_singles
 from gateway.core.point import Point, Value, ValueType
 from gateway.pipeline.translate.command_value import InvalidPayloadError
 from gateway.pipeline.translate.payload import RAW_BAD

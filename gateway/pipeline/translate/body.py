@@ -17,7 +17,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NoReturn, TypeAlias
 
-from gateway.core.document import ABSENT, Conversion, NodeKind
+from gateway.core.documents.document import ABSENT, Conversion, NodeKind
 from gateway.core.errors import Problem, split_found_expected
 from gateway.pipeline.translate.body_parts import (
     UUID_DIRECTIVES,

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from gateway.core.document import ABSENT, Absent, Leaf
+from gateway.core.documents.document import ABSENT, Absent, Leaf
 from gateway.pipeline.translate.steps import Step, to_text
 from gateway.pipeline.translate.time_order import is_later
 

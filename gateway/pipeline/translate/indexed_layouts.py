@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import Final
 
+from gateway.core.matching.tag_index import Columns, TagIndex
 from gateway.core.point import Layout, Point
-from gateway.core.tag_index import Columns, TagIndex
 from gateway.pipeline.translate.match import Match, select
 
 

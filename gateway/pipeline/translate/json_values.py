@@ -1,4 +1,4 @@
-"""Lists the populated values of a JSON document. See `core/document_values.py`."""
+"""Lists the populated values of a JSON document. See `core/documents/document_values.py`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from functools import partial
 from itertools import count
 from typing import Any
 
-from gateway.core.document_values import PopulatedValue, Step
+from gateway.core.documents.document_values import PopulatedValue, Step
 from gateway.pipeline.translate.steps import to_text
 
 Keys = tuple[str | int, ...]

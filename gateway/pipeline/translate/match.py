@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
 from gateway.core.errors import Problem
-from gateway.core.pattern import ANY, EXCLUDE, Where, glob
+from gateway.core.matching.pattern import ANY, EXCLUDE, Where, glob
 from gateway.core.point import Layout, Point
 from gateway.pipeline.translate.errors import RuleError
 

@@ -14,17 +14,6 @@ from gateway.core.command import RefusalCause
 from gateway.core.command_topics import DIRECT_METHODS, REQUEST, is_direct_method, request_pattern
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Point
-from gateway.pipeline.translate.command import (
-    NO_ROUTE,
-    PAYLOAD_BYTES_MAX,
-    CommandSpec,
-    ParsedCommand,
-    RejectedCommand,
-    command_from_fields,
-)
-from gateway.pipeline.translate.command_fields import command_id, pop_name
-from gateway.pipeline.translate.command_group import ParsedMessage, group_from_fields
-from gateway.pipeline.translate.command_payload import PARSERS
 from gateway.pipeline.translate.command_value import (
     InvalidPayloadError,
     KindOf,
@@ -32,6 +21,17 @@ from gateway.pipeline.translate.command_value import (
     kind_of_type,
     quote_input,
 )
+from gateway.pipeline.translate.commands.command import (
+    NO_ROUTE,
+    PAYLOAD_BYTES_MAX,
+    CommandSpec,
+    ParsedCommand,
+    RejectedCommand,
+    command_from_fields,
+)
+from gateway.pipeline.translate.commands.command_fields import command_id, pop_name
+from gateway.pipeline.translate.commands.command_group import ParsedMessage, group_from_fields
+from gateway.pipeline.translate.commands.command_payload import PARSERS
 from gateway.pipeline.translate.errors import RuleError, did_you_mean
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match

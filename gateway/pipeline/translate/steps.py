@@ -8,7 +8,7 @@ from decimal import Decimal
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
-from gateway.core.document import ABSENT, Absent, Conversion, Leaf
+from gateway.core.documents.document import ABSENT, Absent, Conversion, Leaf
 
 ANY: Final = "*"
 NUMBER: Final = re.compile(r"[+-]?(\d{1,40}(\.\d{0,40})?|\.\d{1,40})", re.ASCII)

@@ -11,19 +11,19 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
-from gateway.pipeline.translate.command import (
+from gateway.pipeline.translate.command_value import KindOf, kind_of_type
+from gateway.pipeline.translate.commands.command import (
     CommandMap,
     CommandSpec,
     RejectedCommand,
     compile_command_rule,
 )
-from gateway.pipeline.translate.command_group import ParsedMessage
-from gateway.pipeline.translate.command_value import KindOf, kind_of_type
+from gateway.pipeline.translate.commands.command_group import ParsedMessage
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.one_topic import OneTopicMap
-from gateway.pipeline.translate.plan import Message, Plan, compile_rule
+from gateway.pipeline.translate.plans.plan import Message, Plan, compile_rule
 from gateway.pipeline.translate.rename import name_conflict
 from gateway.pipeline.translate.rule import RuleSpec
 

@@ -11,9 +11,11 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from gateway.config.scalars import format_value
-from gateway.config.time_parsing import parse_time_ns
-from gateway.config.zones import load_zone
+from gateway.config.keys.time_parsing import parse_time_ns
+from gateway.config.keys.zones import load_zone
+from gateway.config.parsing.scalars import format_value
+from gateway.core.aggregates.time_functions import FUNCTIONS, FunctionCall, is_doubtful
+from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS, CALENDAR_UNITS
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, HistoryQuery, Page
@@ -21,9 +23,7 @@ from gateway.core.past_points import is_superseded
 from gateway.core.point import INTERNAL_PREFIX, ValueType
 from gateway.core.quality import BAD, GOOD, PARTIAL, SPAN_START, UNCERTAIN, describe, is_bad
 from gateway.core.samples import Gap, Sample
-from gateway.core.time_functions import FUNCTIONS, FunctionCall, is_doubtful
-from gateway.core.time_spans import BOOLEAN_FUNCTIONS, CALENDAR_UNITS
-from gateway.pipeline.journal.historian import LIMIT_MAX
+from gateway.pipeline.journal.queries.historian import LIMIT_MAX
 from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.payload import label_of
 from gateway.pipeline.views.history_spans import spans_of

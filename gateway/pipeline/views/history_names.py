@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.changes.outline import TagOutline
 from gateway.core.identity import Identities, Uids
-from gateway.core.outline import TagOutline
 from gateway.core.past_points import PastPoint
 from gateway.core.point import NUMBER_TYPES, Layout, Point, ValueType
 from gateway.pipeline.translate.stored_units import stored_conversion

@@ -6,12 +6,12 @@ from datetime import datetime, tzinfo
 
 import msgspec
 
-from gateway.config.scalars import format_value
-from gateway.config.time_parsing import parse_length_ns
+from gateway.config.keys.time_parsing import parse_length_ns
+from gateway.config.parsing.scalars import format_value
 from gateway.config.values import duration_text
+from gateway.core.aggregates.time_spans import CALENDAR_UNITS, DAY_S, HOUR_S, Every
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Calendar
-from gateway.core.time_spans import CALENDAR_UNITS, DAY_S, HOUR_S, Every
 from gateway.pipeline.journal.span_grid import Spans
 
 _ORIGIN = datetime(1970, 1, 1)  # noqa: DTZ001 - a local time

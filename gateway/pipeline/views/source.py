@@ -13,9 +13,9 @@ from typing import Any, Literal, Protocol, TypeAlias
 
 import msgspec
 
-from gateway.core.accounting import Account, DataLoss
 from gateway.core.formatting import rfc3339
-from gateway.core.metrics import Family
+from gateway.core.health.accounting import Account, DataLoss
+from gateway.core.health.metrics import Family
 from gateway.core.point import Point, Value
 from gateway.core.quality import Quality, describe, is_bad
 from gateway.pipeline.bridges.status import BridgeStatus

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.outline import Outline, Succession
+from gateway.core.changes.outline import Outline, Succession
 from gateway.core.point import ValueType
 
 _REMEMBERED: Final = 20_000  # the history of older entries appears as it was recorded

@@ -10,10 +10,10 @@ from typing import Final, Protocol, TypeAlias
 import msgspec
 
 from gateway.aio.environment import current_environment
+from gateway.core.aggregates.time_functions import FunctionCall
 from gateway.core.history import Bucket, HistoryQuery, Page
 from gateway.core.service import Service
-from gateway.core.time_functions import FunctionCall
-from gateway.pipeline.journal.historian import LIMIT_MAX
+from gateway.pipeline.journal.queries.historian import LIMIT_MAX
 from gateway.pipeline.windows.engine import TimeWindows
 from gateway.pipeline.windows.missing import BackfillRequest, TagHistory
 from gateway.pipeline.windows.plan import WindowPlan

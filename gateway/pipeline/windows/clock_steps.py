@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from datetime import tzinfo
 from typing import Final
 
+from gateway.core.aggregates.time_functions import Function
+from gateway.core.aggregates.time_spans import Every
 from gateway.core.clock import NS_PER_S
-from gateway.core.time_functions import Function
-from gateway.core.time_spans import Every
 from gateway.pipeline.windows.saved import NEVER_NS, SavedTag
 
 SHORT_SPAN_S: Final = 3600  # a clock step splits spans up to this length

@@ -7,10 +7,10 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, upgrade_state
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
 from gateway.core.quality import SPAN_START
-from gateway.core.time_functions import TAG_FUNCTIONS, upgrade_state
 from gateway.pipeline.windows.group import SpanGroup
 from gateway.pipeline.windows.kept import KeptSpans
 from gateway.pipeline.windows.late import LateGroup

@@ -8,9 +8,9 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from gateway.core.aggregates.time_functions import State, Times
 from gateway.core.point import Value
 from gateway.core.quality import LEVEL_MASK, Quality, of_value
-from gateway.core.time_functions import State, Times
 from gateway.pipeline.windows.running import RunningTag
 
 Cell: TypeAlias = tuple[Value, Quality, bool]

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 
+from gateway.core.aggregates.time_functions import carry_state, forget_level
 from gateway.core.batch import Batch
-from gateway.core.time_functions import carry_state, forget_level
 from gateway.pipeline.windows.clock_steps import is_long, span_ahead, survives_step
 from gateway.pipeline.windows.missing import BackfillRequest, TagHistory
 from gateway.pipeline.windows.running import LongRunningTag, RunningTag

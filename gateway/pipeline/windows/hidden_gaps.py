@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from gateway.core.batch import Batch
-from gateway.pipeline.flow.batch_rows import item_at
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.windows.group import SpanGroup
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.meter_jumps import MeterJumps

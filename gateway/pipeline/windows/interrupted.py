@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from gateway.core.time_functions import TAG_FUNCTIONS, State, join_states
+from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, State, join_states
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
 from gateway.pipeline.windows.plan import WindowGroup
 from gateway.pipeline.windows.running import result

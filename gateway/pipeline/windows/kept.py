@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from gateway.pipeline.flow.counters import Count
-from gateway.pipeline.flow.virtual_plan import StateKey
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.virtual_plan import StateKey
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan
 from gateway.pipeline.windows.reloading import can_continue, has_other_scaling
 from gateway.pipeline.windows.saved import SavedTag, group_record, read_tags

@@ -15,12 +15,18 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.aggregates.time_functions import (
+    TAG_FUNCTIONS,
+    State,
+    carry_state,
+    forget_level,
+    join_states,
+)
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality, of_value, worst
 from gateway.core.samples import Sample
-from gateway.core.time_functions import TAG_FUNCTIONS, State, carry_state, forget_level, join_states
 from gateway.pipeline.journal.span_summary import is_outage
 from gateway.pipeline.windows.clock_steps import continued_end_ns, span_ahead, survives_step
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory

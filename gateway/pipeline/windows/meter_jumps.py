@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
+from gateway.core.aggregates.counter_steps import are_small_rises, is_drop, is_leap, is_outlier, is_recovery
 from gateway.core.batch import Batch
-from gateway.core.counter_steps import are_small_rises, is_drop, is_leap, is_outlier, is_recovery
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
-from gateway.core.raw_conversion import element_quality
-from gateway.pipeline.flow.batch_rows import item_at
-from gateway.pipeline.flow.report import picker
+from gateway.core.values.raw_conversion import element_quality
+from gateway.pipeline.flow.reporting.batch_rows import item_at
+from gateway.pipeline.flow.reporting.report import picker
 from gateway.pipeline.windows.plan import MeterSum, MeterTerm
 from gateway.pipeline.windows.saved import SavedMeter
 

@@ -7,9 +7,9 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from gateway.core.aggregates.time_functions import State
 from gateway.core.history import Moment
 from gateway.core.point import Layout
-from gateway.core.time_functions import State
 
 
 class MissingTag(NamedTuple):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
+from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, State
 from gateway.core.point import Point, Value
 from gateway.core.quality import SUBSTITUTED, UNCERTAIN, Quality
 from gateway.core.samples import Sample
-from gateway.core.time_functions import TAG_FUNCTIONS, State
 from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.journal.span_summary import is_usable
 from gateway.pipeline.windows.plan import WindowTag

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from gateway.core.aggregates.time_functions import Times, join_states
 from gateway.core.point import Point, Value
 from gateway.core.quality import BAD, LEVEL_MASK, NOT_YET_READ, Quality
-from gateway.core.time_functions import Times, join_states
 from gateway.pipeline.windows.running import RunningTag, result
 
 _INTEGRALS: Final = ("total", "hours")

@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from gateway.core.aggregates.time_functions import Times
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import LEVEL_MASK, Quality, of_value
-from gateway.core.time_functions import Times
 from gateway.pipeline.journal.buckets import LONG_AGO_NS
 from gateway.pipeline.journal.span_summary import is_outage
 from gateway.pipeline.windows.running import RunningTag

@@ -14,8 +14,8 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.core.time_functions import Function, State
-from gateway.core.time_functions import join_states as joined
+from gateway.core.aggregates.time_functions import Function, State
+from gateway.core.aggregates.time_functions import join_states as joined
 from gateway.pipeline.windows.plan import WindowTag
 
 IndexGroups: TypeAlias = tuple[tuple[int, ...], ...]

@@ -10,8 +10,8 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.core.time_functions import TAG_FUNCTIONS, Function, State, Times, upgrade_state
-from gateway.core.time_functions import join_states as joined
+from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, Function, State, Times, upgrade_state
+from gateway.core.aggregates.time_functions import join_states as joined
 from gateway.pipeline.windows.packed_states import (
     index_groups_of,
     indices_by_function,

@@ -8,13 +8,13 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from gateway.core.aggregates.time_spans import Every, SpanGrid
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
-from gateway.core.time_spans import Every, SpanGrid
+from gateway.pipeline.flow.calculated.virtual_plan import StateKey
 from gateway.pipeline.flow.expressions import TagExpression, ValueAndQuality
-from gateway.pipeline.flow.virtual_plan import StateKey
-from gateway.pipeline.translate.expression import Kind, compile_expression
+from gateway.pipeline.translate.expressions.expression import Kind, compile_expression
 from gateway.pipeline.windows.stored_arguments import Derived
 
 _IDENTITY: Final = compile_expression("value", value=Kind.FLOAT)

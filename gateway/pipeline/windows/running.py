@@ -5,6 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
+from gateway.core.aggregates.time_functions import (
+    TAG_FUNCTIONS,
+    Function,
+    State,
+    Times,
+    carry_state,
+    is_doubtful,
+    join_states,
+)
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Point, Value
 from gateway.core.quality import (
@@ -18,15 +27,6 @@ from gateway.core.quality import (
     UNCERTAIN,
     Quality,
     worst,
-)
-from gateway.core.time_functions import (
-    TAG_FUNCTIONS,
-    Function,
-    State,
-    Times,
-    carry_state,
-    is_doubtful,
-    join_states,
 )
 from gateway.pipeline.windows.plan import WindowTag
 from gateway.pipeline.windows.sliding import SlidingWindow

@@ -11,14 +11,14 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.aggregates.time_functions import State
+from gateway.core.aggregates.time_spans import Every
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.history import Moment
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
-from gateway.core.time_functions import State
-from gateway.core.time_spans import Every
-from gateway.pipeline.flow.counters import Count
-from gateway.pipeline.flow.virtual_plan import StateKey
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.virtual_plan import StateKey
 from gateway.pipeline.windows.packed_tags import unpacked
 from gateway.pipeline.windows.plan import WindowGroup
 

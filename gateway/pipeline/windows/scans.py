@@ -12,11 +12,11 @@ from functools import lru_cache
 from operator import is_
 from typing import Any, Final, TypeAlias
 
+from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, Times
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.quality import BAD, LEVEL_MASK, NOT_YET_READ, STALE, UNCERTAIN, Quality, of_value, worst
-from gateway.core.time_functions import TAG_FUNCTIONS, Times
 from gateway.pipeline.journal.span_summary import is_outage
 from gateway.pipeline.windows.folding import Row, fold, fold_cells, pack_values
 from gateway.pipeline.windows.numeric_scans import NumericScans

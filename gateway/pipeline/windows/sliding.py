@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.core.time_functions import Function, State, join_states
+from gateway.core.aggregates.time_functions import Function, State, join_states
 
 
 class SlidingWindow:

@@ -6,11 +6,11 @@ from collections.abc import Collection, Iterator, Mapping
 from datetime import tzinfo
 from typing import Final, NamedTuple
 
+from gateway.core.aggregates.time_functions import State, forget_level
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
-from gateway.core.time_functions import State, forget_level
 from gateway.pipeline.windows.opening import opening_result
 from gateway.pipeline.windows.packed_tags import RunningTags
 from gateway.pipeline.windows.plan import SO_FAR_NS, WindowGroup

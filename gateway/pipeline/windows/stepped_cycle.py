@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from gateway.core.aggregates.time_functions import State, join_states
 from gateway.core.batch import Batch
-from gateway.core.time_functions import State, join_states
 from gateway.pipeline.windows.clock_steps import continued_end_ns, is_long, survives_step
 from gateway.pipeline.windows.running import LongRunningTag, RunningTag
 from gateway.pipeline.windows.saved import (

@@ -14,7 +14,7 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, Quality, of_value
-from gateway.core.raw_conversion import element_quality
+from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.expressions import TagExpression
 
 

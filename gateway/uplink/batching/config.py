@@ -7,9 +7,9 @@ from typing import Annotated, Final
 
 from pydantic import Field
 
+from gateway.config.keys.slow_lines import Budget, Traffic, traffic_problems
 from gateway.config.model import Model, defaults
 from gateway.config.models import Uplink
-from gateway.config.slow_lines import Budget, Traffic, traffic_problems
 from gateway.config.values import Duration, Size, duration_text
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import Problem

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from gateway.aio.tls import TlsFiles, client_context
-from gateway.client.credential_files import CredentialFiles
 from gateway.config.site import UplinkSpec
+from gateway.kit.credential_files import CredentialFiles
 
 
 class Credentials(CredentialFiles):

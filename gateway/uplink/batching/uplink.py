@@ -7,11 +7,11 @@ import logging
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 
-from gateway.aio.backoff import Backoff
-from gateway.aio.cancellation import stray_cancellation_as_error
 from gateway.aio.link_log import LinkLog
-from gateway.aio.pump import explain
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.tasks.cancellation import stray_cancellation_as_error
+from gateway.aio.tasks.waiting import wait_at_most
+from gateway.aio.transport.pump import explain
 from gateway.config.values import duration_text
 from gateway.core.bounded import Level
 from gateway.core.clock import NS_PER_S, Clock

@@ -3,5 +3,5 @@ protocol: documents of this gateway
 stack: {status: done, how: "passes messages to the document store"}
 
 uplink:
-  each message becomes a document, in order, across a kill and a restart: {status: done, proof: [tests/system/test_patients.py]}
+  each message becomes a document, in order, across a kill and a restart: {status: done, proof: [tests/system/documents/test_patients.py]}
   values stay queued while there is no free space for documents: {status: todo, why: "implemented, but not tested"}

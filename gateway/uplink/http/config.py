@@ -9,10 +9,10 @@ from urllib.parse import unquote
 from pydantic import Field
 
 from gateway.config.form_hints import BANDWIDTH, FormHints
-from gateway.config.loops import peer_name
-from gateway.config.publish import DEFAULT_FIELDS, Publish
-from gateway.config.web_address import parse_url
-from gateway.config.web_client import WebClientKeys
+from gateway.config.keys.publish import DEFAULT_FIELDS, Publish
+from gateway.config.keys.web_address import parse_url
+from gateway.config.keys.web_client import WebClientKeys
+from gateway.config.resolve.loops import peer_name
 from gateway.core.errors import Problem
 from gateway.uplink.batching.config import FORMAT_KEYS, RULE_KEYS, BatchingModel
 

@@ -7,14 +7,14 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from gateway.aio.connection_steps import step_connect
-from gateway.config.web_client import PEER_KEYS
+from gateway.config.keys.web_client import PEER_KEYS
 from gateway.core.connection_test import ConnectionTest, Tester, no_claims
 from gateway.core.errors import ConfigError
 from gateway.uplink.batching.credentials import Credentials
 from gateway.uplink.http.config import HttpUplink, PostingModel
 
 if TYPE_CHECKING:
-    from gateway.client.web_client import WebClient
+    from gateway.kit.http.web_client import WebClient
 
 
 async def step_reach_server(test: ConnectionTest) -> Credentials:

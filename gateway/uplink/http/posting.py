@@ -8,13 +8,13 @@ from typing import Final, Protocol, TypeVar
 from urllib.parse import urlsplit
 
 from gateway.aio.http.client_session import HttpResponse
-from gateway.client.http_client import retry_after_s
-from gateway.client.web_client import LoginError, WebClient, token_problems
+from gateway.config.keys.web_client import SECRET_FILE_KEYS
 from gateway.config.site import Site, UplinkSpec
-from gateway.config.web_client import SECRET_FILE_KEYS
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import GatewayError, Problem
 from gateway.core.tasks import RunInThread
+from gateway.kit.http.http_client import retry_after_s
+from gateway.kit.http.web_client import LoginError, WebClient, token_problems
 from gateway.uplink.batching.credentials import Credentials
 from gateway.uplink.batching.sink import BatchRefusedError, BatchTooLargeError, BusyError, NotReadyError, Sink
 from gateway.uplink.http.config import PostingModel

@@ -2,7 +2,7 @@
 # done: proven by the listed tests; todo: missing; exempt: deliberately omitted, for the reason given.
 # The documentation claims only features that are `done`.
 protocol: HTTP/1.1 POST; tested with Python's http.server and tinyproxy
-stack: {status: done, how: "h11 and gateway/client/web_client.py; batching and retries in gateway/uplink/batching"}
+stack: {status: done, how: "h11 and gateway/kit/http/web_client.py; batching and retries in gateway/uplink/batching"}
 
 uplink:
   the laws of the uplink conformance suite: {status: done, proof: [tests/uplink/http/test_http_laws.py::test_law]}

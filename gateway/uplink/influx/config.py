@@ -9,8 +9,8 @@ from urllib.parse import quote, urlencode
 from pydantic import Field
 
 from gateway.config.form_hints import FormHints
-from gateway.config.publish import Publish
-from gateway.config.scalars import clip
+from gateway.config.keys.publish import Publish
+from gateway.config.parsing.scalars import clip
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 from gateway.pipeline.translate import influx

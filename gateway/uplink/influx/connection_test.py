@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import Final
 
-from gateway.config.web_client import PEER_KEYS
+from gateway.config.keys.web_client import PEER_KEYS
 from gateway.core.connection_test import ConnectionTest, Tester, no_claims
 from gateway.uplink.http.connection_test import step_reach_server, step_token
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from gateway.aio.http.client_session import HttpResponse
-from gateway.client.oauth import json_object
+from gateway.kit.http.oauth import json_object
 from gateway.uplink.influx.config import InfluxUplink
 
 _MESSAGE_CHARACTERS_MAX: Final = 4000

@@ -10,10 +10,10 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.aio.http.client_session import HttpResponse
-from gateway.client.http_client import parse_date_s
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import GatewayError
 from gateway.core.tasks import RunInThread
+from gateway.kit.http.http_client import parse_date_s
 from gateway.uplink.batching.credentials import Credentials
 from gateway.uplink.batching.sink import BatchRefusedError, NotReadyError, Record, Refusal, Row
 from gateway.uplink.http.posting import SERVER_ERRORS_MAX, PostingSink

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from gateway.config.installing import missing_library
+from gateway.config.plugins.installing import missing_library
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
 from gateway.pipeline.flow.uplink import UplinkPorts

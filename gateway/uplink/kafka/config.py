@@ -8,10 +8,10 @@ from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import Field
 
-from gateway.config.certificate_keys import CERTIFICATE_KEYS, pair_problems
 from gateway.config.form_hints import LOGIN, FormHints
-from gateway.config.publish import DEFAULT_FIELDS, Publish
-from gateway.config.scalars import clip
+from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS, pair_problems
+from gateway.config.keys.publish import DEFAULT_FIELDS, Publish
+from gateway.config.parsing.scalars import clip
 from gateway.config.values import FileRef, Host, HostPort, Text
 from gateway.core.errors import Problem
 from gateway.uplink.batching.config import FORMAT_KEYS, RULE_KEYS, BatchingModel

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from gateway.config.resolve.topics import render_topic
 from gateway.config.site import Site
-from gateway.config.topics import render_topic
 from gateway.core.connection_test import WAIT_S, ConnectionTest, Tester, no_claims
 from gateway.core.errors import ConfigError, LinkError
 from gateway.uplink.kafka.compiled import library_problems, load_credentials

@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.client.mqtt.wire.events import Message
-from gateway.client.mqtt.wire.packets import RetainHandling, Subscription
+from gateway.kit.mqtt.wire.events import Message
+from gateway.kit.mqtt.wire.packets import RetainHandling, Subscription
 
 REMOVED_MAX: Final = 10_000  # maximum number of our stale topics cleared per connection
 

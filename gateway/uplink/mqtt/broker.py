@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
-from gateway.client.mqtt.credentials import Credentials
-from gateway.client.mqtt.opener import broker_opener
-from gateway.client.mqtt.wire.events import Message
-from gateway.client.mqtt.wire.packets import Will
-from gateway.client.mqtt.wire.session import ClientSession
-from gateway.client.mqtt.wire.settings import Settings
-from gateway.client.mqtt.wire.terms import PACKET_BYTES_MAX, Version
+from gateway.aio.tasks.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival
 from gateway.core.driver import LinkState
+from gateway.kit.mqtt.credentials import Credentials
+from gateway.kit.mqtt.opener import broker_opener
+from gateway.kit.mqtt.wire.events import Message
+from gateway.kit.mqtt.wire.packets import Will
+from gateway.kit.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.mqtt.wire.terms import PACKET_BYTES_MAX, Version
 from gateway.pipeline.flow.uplink import Counters, UplinkReport
 from gateway.uplink.bandwidth import BandwidthEstimate
 from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl

@@ -9,13 +9,13 @@ from typing import Any, Final
 import msgspec
 
 from gateway.api.topics import FeatureTopics
-from gateway.client.mqtt import sas
-from gateway.client.mqtt.credentials import Credentials, RereadingOpener
-from gateway.client.mqtt.wire.events import Message
-from gateway.client.mqtt.wire.packets import RetainHandling, Subscription, Will
-from gateway.client.mqtt.wire.topics import covers
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
+from gateway.kit.mqtt import sas
+from gateway.kit.mqtt.credentials import Credentials, RereadingOpener
+from gateway.kit.mqtt.wire.events import Message
+from gateway.kit.mqtt.wire.packets import RetainHandling, Subscription, Will
+from gateway.kit.mqtt.wire.topics import covers
 from gateway.pipeline.flow.uplink import CommandMessage, UplinkPorts
 from gateway.uplink.mqtt.broker import arrival_of, create_endpoint, create_opener, create_session
 from gateway.uplink.mqtt.config import MqttUplink as Model

@@ -8,18 +8,18 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import Field, model_validator
 
-from gateway.client.mqtt.keys import MqttVersion, connection_problems, password_warnings
-from gateway.client.mqtt.url import PORTS
-from gateway.client.mqtt.url import BrokerUrl as BrokerUrl  # noqa: PLC0414 - part of the models
 from gateway.config.form_hints import SECURITY, FormHints
-from gateway.config.loops import peer_name
+from gateway.config.keys.proxy import HttpProxy
+from gateway.config.keys.slow_lines import Budget, Traffic, traffic_problems
 from gateway.config.model import Model, defaults
 from gateway.config.models import Uplink
-from gateway.config.proxy import HttpProxy
+from gateway.config.resolve.loops import peer_name
 from gateway.config.secret_marks import SecretInUrl
-from gateway.config.slow_lines import Budget, Traffic, traffic_problems
 from gateway.config.values import Duration, FileRef, HostPort, Size, Text, duration_text
 from gateway.core.errors import Problem
+from gateway.kit.mqtt.keys import MqttVersion, connection_problems, password_warnings
+from gateway.kit.mqtt.url import PORTS
+from gateway.kit.mqtt.url import BrokerUrl as BrokerUrl  # noqa: PLC0414 - part of the models
 from gateway.uplink.backoff import Backoff
 from gateway.uplink.mqtt.presets import (
     FIXED_CLIENT_ID,

@@ -6,11 +6,11 @@ import logging
 from typing import Final
 
 from gateway.aio.endpoint import Endpoint, Reopen
-from gateway.client.mqtt.advice import SAME_CLIENT_ID, explain
-from gateway.client.mqtt.wire.events import ConnectRejected, Disconnected, Event, NoResponse
-from gateway.client.mqtt.wire.reasons import ReasonCode
-from gateway.client.mqtt.wire.session import ClientSession
 from gateway.core.clock import Clock
+from gateway.kit.mqtt.advice import SAME_CLIENT_ID, explain
+from gateway.kit.mqtt.wire.events import ConnectRejected, Disconnected, Event, NoResponse
+from gateway.kit.mqtt.wire.reasons import ReasonCode
+from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.hangups import BY_PEER
 
 _log = logging.getLogger("gateway.uplink")

@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.aio.connection_steps import RawConnection, describe_opened, raw_connection
-from gateway.client.mqtt import sas
-from gateway.client.mqtt.connection_test import login_claims, step_log_in, temporary_client_id
-from gateway.client.mqtt.credentials import Credentials
 from gateway.config.site import Site
 from gateway.core.connection_test import Claim, ConnectionTest, Tester
 from gateway.core.errors import ConfigError, LinkError
+from gateway.kit.mqtt import sas
+from gateway.kit.mqtt.connection_test import login_claims, step_log_in, temporary_client_id
+from gateway.kit.mqtt.credentials import Credentials
 from gateway.uplink.mqtt.broker import create_opener, create_session
 from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl
 from gateway.uplink.mqtt.credentials import load_credentials

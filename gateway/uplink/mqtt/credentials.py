@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from gateway.client.mqtt.credentials import Credentials, read_credentials
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
+from gateway.kit.mqtt.credentials import Credentials, read_credentials
 from gateway.uplink.mqtt.config import BrokerUplink
 
 

@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from gateway.client.mqtt.wire.session import ClientSession
 from gateway.core.errors import LinkError
+from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.hangups import BY_PEER, REJECTED_AFTER
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 from typing import Final, TypeAlias
 
-from gateway.client.mqtt.wire.outgoing import Entry
-from gateway.client.mqtt.wire.reasons import UNCLEAR, describe
-from gateway.client.mqtt.wire.session import ClientSession, State
 from gateway.core.clock import NS_PER_S
+from gateway.kit.mqtt.wire.outgoing import Entry
+from gateway.kit.mqtt.wire.reasons import UNCLEAR, describe
+from gateway.kit.mqtt.wire.session import ClientSession, State
 from gateway.pipeline.flow.rejected import Rejection, RejectionScope
 from gateway.uplink.congestion_window import CongestionWindow
 from gateway.uplink.rate_limiter import RateLimiter

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 from typing import Final, Generic, TypeVar
 
-from gateway.client.mqtt.wire.outgoing import Entry
 from gateway.core.clock import NS_PER_S
+from gateway.kit.mqtt.wire.outgoing import Entry
 
 K = TypeVar("K")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from gateway.config.publish import Publish
+from gateway.config.keys.publish import Publish
 from gateway.config.site import Site
 from gateway.core.point import Layout
 from gateway.pipeline.commands.rules import command_spec

@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.client.mqtt.wire.session import ClientSession
 from gateway.core.bounded import Bound
 from gateway.core.clock import Clock
+from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.announcements import Announcements
 from gateway.uplink.mqtt.document_messages import DocumentMessage, DocumentMessages
 from gateway.uplink.mqtt.flow import FlowControl

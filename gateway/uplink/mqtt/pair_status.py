@@ -13,13 +13,13 @@ from typing import Any, Final
 import msgspec
 
 from gateway.aio.duty_changes import running, until
-from gateway.aio.waiting import wait_at_most
-from gateway.client.mqtt.wire.events import Message
-from gateway.client.mqtt.wire.packets import RetainHandling, Subscription
-from gateway.client.mqtt.wire.session import State
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.core.clock import NS_PER_S
-from gateway.core.decoding import DECODE_ERRORS
-from gateway.core.duty import Duty, Output, OutputGate
+from gateway.core.encoding.decoding import DECODE_ERRORS
+from gateway.core.pair.duty import Duty, Output, OutputGate
+from gateway.kit.mqtt.wire.events import Message
+from gateway.kit.mqtt.wire.packets import RetainHandling, Subscription
+from gateway.kit.mqtt.wire.session import State
 from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.uplink.mqtt.uplink import MqttUplink
 

@@ -5,38 +5,38 @@ protocol: MQTT 5.0 (OASIS Standard, 07 March 2019) and 3.1.1 (OASIS Standard, 29
 stack: {status: done, how: "custom sans-IO session in wire/, see docs/development/mqtt.md"}
 
 transports:
-  tcp: {status: done, proof: [tests/client/mqtt/wire/test_mqtt_mosquitto.py, tests/system/test_delivery.py]}
-  tls with ca and client certificate: {status: done, proof: [tests/system/test_tls.py]}
+  tcp: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_mosquitto.py, tests/system/publishing/test_delivery.py]}
+  tls with ca and client certificate: {status: done, proof: [tests/system/publishing/test_tls.py]}
   websocket: {status: done, proof: [tests/aio/test_websocket.py, tests/uplink/mqtt/test_firewall.py]}
   websocket with a query or http headers, such as aws signature version 4: {status: todo, why: "not implemented yet"}
-  http proxy with basic login: {status: done, proof: [tests/aio/test_proxy.py, tests/uplink/mqtt/test_firewall.py]}
+  http proxy with basic login: {status: done, proof: [tests/aio/http/test_proxy.py, tests/uplink/mqtt/test_firewall.py]}
   proxy with ntlm, kerberos, socks or tls: {status: todo, why: "not implemented yet"}
   alpn, and its default for aws iot core on port 443: {status: done, proof: [tests/uplink/mqtt/test_firewall.py], how: "with a local TLS server, not with the service itself"}
   unix socket: {status: todo, why: "not implemented yet"}
 
 session:
-  both protocol versions: {status: done, proof: [tests/client/mqtt/wire/test_mqtt_packets.py, tests/client/mqtt/wire/test_mqtt_mosquitto.py]}
-  arbitrary bytes produce events or a protocol error: {status: done, proof: [tests/client/mqtt/wire/test_mqtt_packets.py, tests/client/mqtt/wire/test_mqtt_session_streams.py]}
-  MQTT 5.0 properties and reason codes: {status: done, proof: [tests/client/mqtt/wire/test_mqtt_packets.py, tests/client/mqtt/wire/test_mqtt_mosquitto.py]}
-  keep alive and an unresponsive broker: {status: done, proof: [tests/client/mqtt/wire/test_mqtt_session.py, tests/client/mqtt/wire/test_mqtt_mosquitto.py]}
-  round trips after QoS 0 messages (PINGREQ, PINGRESP): {status: done, proof: [tests/client/mqtt/wire/test_mqtt_session.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
-  resumption: {status: done, proof: [tests/client/mqtt/wire/test_mqtt_resumption.py, tests/client/mqtt/wire/test_mqtt_mosquitto.py]}
+  both protocol versions: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_packets.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
+  arbitrary bytes produce events or a protocol error: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_packets.py, tests/kit/mqtt/wire/test_mqtt_session_streams.py]}
+  MQTT 5.0 properties and reason codes: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_packets.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
+  keep alive and an unresponsive broker: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_session.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
+  round trips after QoS 0 messages (PINGREQ, PINGRESP): {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_session.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
+  resumption: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_resumption.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
   resumption in the uplink: {status: exempt, why: "the uplink uses clean sessions, so that the broker queues no old commands; unacknowledged messages are resent as new messages"}
-  user name and password file: {status: done, proof: [tests/system/test_outage.py, tests/client/mqtt/wire/test_mqtt_mosquitto.py]}
+  user name and password file: {status: done, proof: [tests/system/publishing/test_outage.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
   enhanced authentication (AUTH): {status: todo, why: "not implemented yet"}
   server redirection: {status: todo, why: "the reason is shown, but the gateway does not connect to the other server"}
 
 publishing:
-  qos 0 and 1 by rule: {status: done, proof: [tests/uplink/mqtt/test_uplink_rejections.py, tests/system/test_delivery.py]}
+  qos 0 and 1 by rule: {status: done, proof: [tests/uplink/mqtt/test_uplink_rejections.py, tests/system/publishing/test_delivery.py]}
   qos 2: {status: exempt, why: "the session supports it, but rules do not need it: receivers drop duplicates by epoch and number"}
-  window within receive maximum: {status: done, proof: [tests/client/mqtt/wire/test_mqtt_publishing.py, tests/uplink/mqtt/test_uplink_flow.py, tests/client/mqtt/wire/test_mqtt_mosquitto.py]}
-  topic alias: {status: done, proof: [tests/client/mqtt/wire/test_mqtt_publishing.py, tests/client/mqtt/wire/test_mqtt_mosquitto.py]}
-  retained status, birth and will: {status: done, proof: [tests/system/test_life.py, tests/client/mqtt/wire/test_mqtt_mosquitto.py]}
-  a value is removed from the journal only after PUBACK: {status: done, proof: [tests/system/test_delivery.py, tests/uplink/mqtt/test_uplink_flow.py]}
+  window within receive maximum: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_publishing.py, tests/uplink/mqtt/test_uplink_flow.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
+  topic alias: {status: done, proof: [tests/kit/mqtt/wire/test_mqtt_publishing.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
+  retained status, birth and will: {status: done, proof: [tests/system/test_life.py, tests/kit/mqtt/wire/test_mqtt_mosquitto.py]}
+  a value is removed from the journal only after PUBACK: {status: done, proof: [tests/system/publishing/test_delivery.py, tests/uplink/mqtt/test_uplink_flow.py]}
   message expiry for values: {status: todo, why: "not implemented yet"}
 
 slow lines:
-  ten minutes at 8 and 20 kbit/s and behind a slow proxy, without a disconnect or a duplicate message: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py, tests/system/test_slow_lines.py]}
+  ten minutes at 8 and 20 kbit/s and behind a slow proxy, without a disconnect or a duplicate message: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py, tests/system/publishing/test_slow_lines.py]}
   link bandwidth is estimated from acknowledgements: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
   a link whose bandwidth drops and whose latency rises is fully used: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
   an alarm is sent as the next message: {status: done, proof: [tests/uplink/mqtt/test_alarms_first.py]}
@@ -44,7 +44,7 @@ slow lines:
   new values before the backlog, the latest value under a rate limit, a configurable status interval: {status: done, proof: [tests/pipeline/delivery/test_slow_network_field_cases.py]}
   traffic classes share bandwidth by bytes: {status: done, proof: [tests/pipeline/flow/test_byte_shares.py]}
   rules that send less or pause on a slow link: {status: done, proof: [tests/pipeline/delivery/test_line_state.py, tests/pipeline/delivery/test_throttling.py]}
-  monthly or daily data budgets, counted as providers count them: {status: done, proof: [tests/pipeline/delivery/test_budget.py, tests/pipeline/delivery/test_budgets.py, tests/system/test_slow_lines.py]}
+  monthly or daily data budgets, counted as providers count them: {status: done, proof: [tests/pipeline/delivery/test_budget.py, tests/pipeline/delivery/test_budgets.py, tests/system/publishing/test_slow_lines.py]}
   compressed payloads: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
 
 cloud brokers:
@@ -54,17 +54,17 @@ cloud brokers:
   azure iot hub topics name the client, and rules share them: {status: done, proof: [tests/uplink/mqtt/test_azure_topics.py]}
   azure iot hub tokens, generated from a device key and renewed: {status: done, proof: [tests/uplink/mqtt/test_presets.py]}
   passwords, keys and certificates are reread for each connection: {status: done, proof: [tests/uplink/mqtt/test_presets.py]}
-  commands through azure iot hub: {status: done, proof: [tests/pipeline/translate/test_one_topic.py, tests/system/test_cloud_services.py, tests/uplink/mqtt/test_method_responses.py], how: "direct methods, with a mock"}
+  commands through azure iot hub: {status: done, proof: [tests/pipeline/translate/test_one_topic.py, tests/system/publishing/test_cloud_services.py, tests/uplink/mqtt/test_method_responses.py], how: "direct methods, with a mock"}
   commands as azure cloud-to-device messages: {status: todo, why: "not implemented yet"}
-  commands on one topic, and as thingsboard rpc: {status: done, proof: [tests/pipeline/translate/test_one_topic.py, tests/system/test_cloud_services.py], how: "with documented messages, not with ThingsBoard itself"}
+  commands on one topic, and as thingsboard rpc: {status: done, proof: [tests/pipeline/translate/test_one_topic.py, tests/system/publishing/test_cloud_services.py], how: "with documented messages, not with ThingsBoard itself"}
   thingsboard gateway api: {status: todo, why: "not implemented yet"}
-  aws iot shadows and azure device twins: {status: done, proof: [tests/features/shadows/test_clouds.py, tests/system/test_cloud_services.py], how: "with mocks, not with the services themselves"}
+  aws iot shadows and azure device twins: {status: done, proof: [tests/features/shadows/test_clouds.py, tests/system/publishing/test_cloud_services.py], how: "with mocks, not with the services themselves"}
   two gateways with the same client id: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
 
 faults:
-  "killed broker, broken network path: no loss, duplicates counted": {status: done, proof: [tests/system/test_delivery.py]}
-  reconnect with backoff: {status: done, proof: [tests/aio/test_endpoint.py, tests/system/test_outage.py]}
-  a rejected or oversized message stays on disk and is retried: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/system/test_rejected.py]}
+  "killed broker, broken network path: no loss, duplicates counted": {status: done, proof: [tests/system/publishing/test_delivery.py]}
+  reconnect with backoff: {status: done, proof: [tests/aio/test_endpoint.py, tests/system/publishing/test_outage.py]}
+  a rejected or oversized message stays on disk and is retried: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/system/publishing/test_rejected.py]}
   a forbidden topic or subscription delays others only while the cause of a disconnect is being identified: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/uplink/mqtt/test_hang_ups.py]}
   allowed topics are still published while that cause is being identified: {status: todo, why: "they pause for about two connections for each forbidden topic"}
   a raised packet limit applies without a new connection: {status: exempt, why: "MQTT 5 announces the limit only in CONNACK"}
@@ -72,7 +72,7 @@ faults:
   rejected messages of a removed uplink can be sent through another uplink: {status: done, proof: [tests/pipeline/delivery/test_rejected_transfer.py]}
   rejected messages are resent to a corrected topic: {status: todo, why: "they keep their topic until an operator runs `gateway uplinks resend --to`"}
   a record that cannot be encoded is skipped and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_errors.py]}
-  rejected credentials are logged once, and reading continues: {status: done, proof: [tests/system/test_outage.py]}
+  rejected credentials are logged once, and reading continues: {status: done, proof: [tests/system/publishing/test_outage.py]}
   acknowledgements that are late, in bursts or missing: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
   a broker that drops messages above a rate limit: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
   links with 8 kbit/s or more, and seconds of latency: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}

@@ -9,10 +9,10 @@ from typing import Final
 
 import msgspec
 
-from gateway.client.mqtt.wire.session import ClientSession
-from gateway.core.accounting import DropReason
 from gateway.core.batch import Cause
+from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout
+from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry, Position
 from gateway.pipeline.flow.rejected import RejectedStore, Rejection

@@ -8,11 +8,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.client.mqtt.wire.events import Rejected, TooLarge
-from gateway.client.mqtt.wire.outgoing import REPEATED, Entry
-from gateway.client.mqtt.wire.reasons import ReasonCode, describe
-from gateway.client.mqtt.wire.session import ClientSession
 from gateway.core.clock import Clock
+from gateway.kit.mqtt.wire.events import Rejected, TooLarge
+from gateway.kit.mqtt.wire.outgoing import REPEATED, Entry
+from gateway.kit.mqtt.wire.reasons import ReasonCode, describe
+from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection, RejectionScope
 from gateway.uplink.mqtt.document_messages import DocumentMessage
 from gateway.uplink.mqtt.hangups import BY_PEER, HANG_UP, Denials, Hangups

@@ -6,10 +6,10 @@ import logging
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from gateway.client.mqtt.wire.events import Subscribed
-from gateway.client.mqtt.wire.packets import Subscription
-from gateway.client.mqtt.wire.reasons import FAILURE, describe
-from gateway.client.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.events import Subscribed
+from gateway.kit.mqtt.wire.packets import Subscription
+from gateway.kit.mqtt.wire.reasons import FAILURE, describe
+from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.hangups import HANG_UP, Denials
 
 _log = logging.getLogger("gateway.uplink")

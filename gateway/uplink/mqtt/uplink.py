@@ -6,9 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import groupby
 from typing import Any, Final, TypeAlias
 
-from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
-from gateway.client.mqtt.wire.events import (
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
+from gateway.core.bounded import Level
+from gateway.core.clock import Clock
+from gateway.core.errors import LinkError
+from gateway.kit.mqtt.wire.events import (
     Acknowledged,
     Connected,
     Event,
@@ -19,12 +22,9 @@ from gateway.client.mqtt.wire.events import (
     TooLarge,
     Unsent,
 )
-from gateway.client.mqtt.wire.packets import Subscription
-from gateway.client.mqtt.wire.reasons import ReasonCode
-from gateway.client.mqtt.wire.session import ClientSession, State
-from gateway.core.bounded import Level
-from gateway.core.clock import Clock
-from gateway.core.errors import LinkError
+from gateway.kit.mqtt.wire.packets import Subscription
+from gateway.kit.mqtt.wire.reasons import ReasonCode
+from gateway.kit.mqtt.wire.session import ClientSession, State
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Outbox
 from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore

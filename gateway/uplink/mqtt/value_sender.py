@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from gateway.aio.endpoint import Endpoint
-from gateway.client.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import asyncpg
 
-from gateway.aio.dns_lookup import Lookup
-from gateway.aio.pump import explain
+from gateway.aio.transport.dns_lookup import Lookup
+from gateway.aio.transport.pump import explain
 from gateway.config.values import HostPort
 from gateway.core.errors import LinkError
 from gateway.uplink.batching.sink import NotReadyError

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.config.installing import missing_library
+from gateway.config.plugins.installing import missing_library
 from gateway.config.site import PublishRule, Site, UplinkSpec
 from gateway.core.batch import Batch
 from gateway.core.errors import Problem

@@ -7,9 +7,9 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field
 
-from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.form_hints import FormHints
-from gateway.config.publish import Publish
+from gateway.config.keys.certificate_keys import certificate_files, pair_problems
+from gateway.config.keys.publish import Publish
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.values import FileRef
 from gateway.core.errors import Problem

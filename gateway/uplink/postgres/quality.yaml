@@ -30,7 +30,7 @@ uplink:
   a missing table delays only its own rule: {status: todo, why: "a batch is one transaction; a second uplink separates the rules"}
   a repeated report that overtakes its original is stored once: {status: todo, why: "with live_first, or with two such reports in one batch, the rows have different keys"}
   wide rows from tags that arrive separately: {status: todo, why: "records are not joined; a triggered record gives complete rows"}
-  one row for each message, also under kill -9: {status: done, proof: [tests/system/test_message_rows.py::test_each_message_is_a_row_despite_kills]}
+  one row for each message, also under kill -9: {status: done, proof: [tests/system/publishing/test_message_rows.py::test_each_message_is_a_row_despite_kills]}
   a crash does not repeat a record that waited for other tags: {status: done, proof: [tests/simulation/gateway/test_message_records.py::test_a_crash_as_a_waiting_record_is_delivered_does_not_repeat_it]}
   a waiting record never repeats: {status: todo, why: "it can with spill, a full journal, a write torn between two rules, a deleted segment, or 16 MB of journal during its wait"}
   a trigger in both a Sparkplug birth and its history has one record: {status: done, proof: [tests/simulation/gateway/test_message_records.py::test_each_trigger_of_an_outage_has_one_record_from_the_birth_or_the_history]}

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from gateway.config.publish import Publish
+from gateway.config.keys.publish import Publish
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.uplink.postgres.schema import EXACT_FLOAT_MAX

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, DATED_LATER, SPAN_START, Quality
-from gateway.pipeline.flow.batch_rows import expand_column
+from gateway.pipeline.flow.reporting.batch_rows import expand_column
 
 
 class Stamp(NamedTuple):

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Final
 
 from gateway.aio.endpoint import Opener
-from gateway.aio.pump import Pump
-from gateway.client.sparkplug.wire.node import SEQUENCE_MODULUS
+from gateway.aio.transport.pump import Pump
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.number import NumberFile
+from gateway.kit.sparkplug.wire.node import SEQUENCE_MODULUS
 
 _log = logging.getLogger("gateway.uplink")
 

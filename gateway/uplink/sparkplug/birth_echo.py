@@ -13,12 +13,12 @@ from typing import Final
 
 import msgspec
 
-from gateway.client.sparkplug.wire.topics import Address, MessageType
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
+from gateway.kit.sparkplug.wire.topics import Address, MessageType
 from gateway.uplink.sparkplug.echo import NO_ECHO, TIMEOUT_NS, Echoes
 
 _log = logging.getLogger("gateway.uplink")

@@ -8,25 +8,25 @@ from typing import Any, Final
 import msgspec
 
 from gateway.aio.round_robin import RoundRobinOpener
-from gateway.client.mqtt.credentials import Credentials, RereadingOpener
-from gateway.client.mqtt.wire.terms import PACKET_BYTES_MAX
-from gateway.client.sparkplug.wire.catalogue import Catalogue
-from gateway.client.sparkplug.wire.columns import (
+from gateway.config.site import PublishRule, Site, UplinkSpec
+from gateway.core.batch import Batch
+from gateway.core.errors import Problem
+from gateway.core.health.accounting import DropReason
+from gateway.core.point import Layout
+from gateway.core.quality import BAD, GOOD, NOT_YET_READ, Quality, describe
+from gateway.kit.mqtt.credentials import Credentials, RereadingOpener
+from gateway.kit.mqtt.wire.terms import PACKET_BYTES_MAX
+from gateway.kit.sparkplug.wire.catalogue import Catalogue
+from gateway.kit.sparkplug.wire.columns import (
     DETAIL,
     BirthRow,
     MetricColumns,
     needs_unsigned,
     quality_code,
 )
-from gateway.client.sparkplug.wire.node import EdgeNode
-from gateway.client.sparkplug.wire.payload import Metric, decode_payload, value_of
-from gateway.client.sparkplug.wire.topics import MessageType
-from gateway.config.site import PublishRule, Site, UplinkSpec
-from gateway.core.accounting import DropReason
-from gateway.core.batch import Batch
-from gateway.core.errors import Problem
-from gateway.core.point import Layout
-from gateway.core.quality import BAD, GOOD, NOT_YET_READ, Quality, describe
+from gateway.kit.sparkplug.wire.node import EdgeNode
+from gateway.kit.sparkplug.wire.payload import Metric, decode_payload, value_of
+from gateway.kit.sparkplug.wire.topics import MessageType
 from gateway.pipeline.flow.uplink import UplinkFeed, UplinkPorts
 from gateway.pipeline.plan.subscriptions import columns_of, rule_subscription
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts

@@ -8,11 +8,11 @@ from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import BeforeValidator, Field
 
-from gateway.client.sparkplug.wire.topics import Address, HostVersion, MessageType, name_error
 from gateway.config.form_hints import NETWORK, FormHints
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
+from gateway.kit.sparkplug.wire.topics import Address, HostVersion, MessageType, name_error
 from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl
 
 _RULE_KEYS: Final = {

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Container, Iterable
 from typing import Final, TypeAlias, cast
 
-from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
+from gateway.core.health.accounting import RecordCounts
 from gateway.core.ordered_set import OrderedSet
 from gateway.pipeline.flow.outbox import Entry, Position
 from gateway.pipeline.flow.outbox_entry import EntrySource

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.client.mqtt.wire.settings import Settings
-from gateway.client.sparkplug.wire.topics import Address, MessageType
 from gateway.core.clock import NS_PER_S
+from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.sparkplug.wire.topics import Address, MessageType
 
 TIMEOUT_NS: Final = 5 * NS_PER_S  # for an echo, once the broker has read the message
 NO_ECHO: Final = (

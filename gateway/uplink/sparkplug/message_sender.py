@@ -6,11 +6,11 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
-from gateway.client.mqtt.wire.session import ClientSession, State
-from gateway.client.sparkplug.wire.node import EdgeNode, Outgoing
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.core.clock import Clock
+from gateway.kit.mqtt.wire.session import ClientSession, State
+from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.rejected import RejectedStore

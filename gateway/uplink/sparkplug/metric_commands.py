@@ -7,21 +7,21 @@ from typing import Final
 
 import msgspec
 
-from gateway.client.mqtt.wire.events import Message
-from gateway.client.sparkplug.wire.commands import RejectedMetric
-from gateway.client.sparkplug.wire.node import NodeMetrics
 from gateway.config.site import Site
 from gateway.core.command import Policy, RefusalCause
 from gateway.core.formatting import truncate
 from gateway.core.point import Layout, Point
 from gateway.core.point_kind import PointKind
 from gateway.core.tasks import Launch
+from gateway.kit.mqtt.wire.events import Message
+from gateway.kit.sparkplug.wire.commands import RejectedMetric
+from gateway.kit.sparkplug.wire.node import NodeMetrics
 from gateway.pipeline.commands.rules import command_spec, policy_of
 from gateway.pipeline.commands.submissions import IN_FLIGHT_WITH_REJECTED_MAX
 from gateway.pipeline.flow.uplink import UplinkCommands
-from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
-from gateway.pipeline.translate.command_group import ParsedGroup, target_of_message
 from gateway.pipeline.translate.command_value import kind_of_type
+from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.commands.command_group import ParsedGroup, target_of_message
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match
 from gateway.uplink.mqtt.broker import arrival_of

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, cast
 
-from gateway.client.sparkplug.wire.columns import BirthRow
-from gateway.client.sparkplug.wire.node import EdgeNode, Outgoing
-from gateway.client.sparkplug.wire.parts import parts
-from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch, Cause
 from gateway.core.clock import Clock
+from gateway.core.health.accounting import RecordCounts
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, NOT_YET_READ, STALE, SUBSTITUTED
+from gateway.kit.sparkplug.wire.columns import BirthRow
+from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
+from gateway.kit.sparkplug.wire.parts import parts
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry, Position
 from gateway.uplink.sparkplug.deferred import DeferredBatches

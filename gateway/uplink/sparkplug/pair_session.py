@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from gateway.client.sparkplug.wire.node import SEQUENCE_MODULUS
-from gateway.client.sparkplug.wire.payload import decode_payload
 from gateway.core.errors import RemoteProtocolError
+from gateway.kit.sparkplug.wire.node import SEQUENCE_MODULUS
+from gateway.kit.sparkplug.wire.payload import decode_payload
 
 _HALF: Final = SEQUENCE_MODULUS // 2
 

@@ -6,8 +6,6 @@ from collections.abc import Callable, Iterable
 from itertools import chain, repeat
 from typing import Final, Protocol
 
-from gateway.client.sparkplug.wire.columns import BirthRow
-from gateway.client.sparkplug.wire.node import NodeMetrics
 from gateway.core.point import Layout
 from gateway.core.quality import (
     BAD,
@@ -18,6 +16,8 @@ from gateway.core.quality import (
     STALE,
     SUBSTITUTED,
 )
+from gateway.kit.sparkplug.wire.columns import BirthRow
+from gateway.kit.sparkplug.wire.node import NodeMetrics
 from gateway.pipeline.flow.outbox import Position
 from gateway.pipeline.flow.uplink import UplinkFeed, UplinkPorts
 

@@ -5,58 +5,58 @@ protocol: Sparkplug 3.0 (Eclipse Foundation), edge node, over MQTT 5.0 and 3.1.1
 stack: {status: done, how: "custom payload codec and state machine in wire/, see docs/development/mqtt.md"}
 
 uplink:
-  "kind: sparkplug": {status: done, proof: [tests/system/test_sparkplug_node.py, tests/cases/config/sparkplug-rules/error.txt]}
-  10,000 metrics across a rebirth, a kill and a restart, without a gap in seq: {status: done, proof: [tests/system/test_sparkplug_node.py]}
-  bdSeq persists across restarts and power cuts: {status: done, proof: [tests/uplink/sparkplug/test_connection_number.py, tests/system/test_sparkplug_node.py]}
-  store and forward from the journal: {status: done, proof: [tests/system/test_sparkplug_node.py]}
-  the cursor advances after a broker round trip: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/test_sparkplug_node.py]}
-  data sent between the failure of the primary host and its STATE offline is resent: {status: done, proof: [tests/system/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_resend.py]}
-  a host whose will is older than its STATE online loses nothing when it fails: {status: done, proof: [tests/system/test_sparkplug_host.py]}
+  "kind: sparkplug": {status: done, proof: [tests/system/publishing/test_sparkplug_node.py, tests/cases/config/sparkplug-rules/error.txt]}
+  10,000 metrics across a rebirth, a kill and a restart, without a gap in seq: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
+  bdSeq persists across restarts and power cuts: {status: done, proof: [tests/uplink/sparkplug/test_connection_number.py, tests/system/publishing/test_sparkplug_node.py]}
+  store and forward from the journal: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
+  the cursor advances after a broker round trip: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/publishing/test_sparkplug_node.py]}
+  data sent between the failure of the primary host and its STATE offline is resent: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_resend.py]}
+  a host whose will is older than its STATE online loses nothing when it fails: {status: done, proof: [tests/system/publishing/test_sparkplug_host.py]}
   nothing is lost at a broker that drops QoS 0 for a slow host: {status: exempt, why: "Sparkplug has no acknowledgement that would reveal the loss, see docs/sparkplug.md"}
   "with `echo: true`, nothing is lost at a broker whose access rules drop messages silently": {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_echo.py]}
-  by default, silently dropped births are detected, and a write-only ACL raises no alarm: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/system/test_sparkplug_access.py]}
+  by default, silently dropped births are detected, and a write-only ACL raises no alarm: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/system/publishing/test_sparkplug_access.py]}
   by default, rules that forbid only DDATA or change during a connection are detected: {status: todo, why: "only births are checked; `echo: true` detects both"}
   without read access, a single forbidden topic is detected: {status: exempt, why: "only NDEATH may use QoS 1, and only an MQTT 5 broker can reject it; the status reports that delivery is not verified"}
   with MQTT 3.1.1, rules that never allowed an echo are detected by default: {status: exempt, why: "they cannot be distinguished from write-only access; `gateway status` and `gateway check` report that delivery is not verified"}
-  a reload that changes tags announces the changes: {status: done, proof: [tests/system/test_sparkplug_node.py]}
-  waiting values of renamed or removed tags and devices are set aside, and delivered once the name is restored: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_undefined.py, tests/system/test_sparkplug_node.py]}
-  several brokers: {status: done, proof: [tests/system/test_sparkplug_node.py, tests/aio/test_address_rotation.py]}
+  a reload that changes tags announces the changes: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
+  waiting values of renamed or removed tags and devices are set aside, and delivered once the name is restored: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_undefined.py, tests/system/publishing/test_sparkplug_node.py]}
+  several brokers: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py, tests/aio/transport/test_address_rotation.py]}
   data above the broker's maximum packet size is split into several messages: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py]}
   a birth above the broker's maximum packet size: {status: exempt, why: "the standard requires one message for DBIRTH; the uplink reports its size and sends nothing"}
-  over MQTT 3.1.1: {status: done, proof: [tests/system/test_sparkplug_node.py]}
-  killing the broker loses no data if there is a primary host: {status: done, proof: [tests/system/test_sparkplug_node.py]}
+  over MQTT 3.1.1: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
+  killing the broker loses no data if there is a primary host: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
 
 payload:
-  every field of the official schema, encoded and decoded: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_payload.py]}
-  arbitrary bytes produce a payload or a protocol error: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_payload.py]}
-  scalar types are read: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_payload.py]}
-  Int64, Double, Boolean, String and Bytes are written: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_columns.py]}
+  every field of the official schema, encoded and decoded: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_payload.py]}
+  arbitrary bytes produce a payload or a protocol error: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_payload.py]}
+  scalar types are read: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_payload.py]}
+  Int64, Double, Boolean, String and Bytes are written: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_columns.py]}
   narrower types are written: {status: exempt, why: "engineering values have no fixed bit width"}
-  DataSet and Template are read: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_payload.py]}
+  DataSet and Template are read: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_payload.py]}
   DataSet and Template are published: {status: exempt, why: "the gateway has no such values"}
   arrays: {status: exempt, why: "read as packed bytes, because no tag accepts an array"}
-  quality 0, 192 and 500: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_columns.py]}
-  is_historical: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_columns.py, tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/test_sparkplug_node.py]}
-  unit and range in births: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_columns.py]}
+  quality 0, 192 and 500: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_columns.py]}
+  is_historical: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_columns.py, tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/publishing/test_sparkplug_node.py]}
+  unit and range in births: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_columns.py]}
   births flag an unreliable device clock: {status: todo, why: "only data messages flag an unreliable device clock, because the last values are stored without that flag"}
 
 node:
-  births, data and deaths of several devices: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
-  devices that go offline and come back: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/test_sparkplug_node.py]}
-  seq and bdSeq wrap at 255: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
+  births, data and deaths of several devices: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
+  devices that go offline and come back: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/publishing/test_sparkplug_node.py]}
+  seq and bdSeq wrap at 255: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
   in a redundant pair, bdSeq increases by one with each connection: {status: exempt, why: "each gateway has half of the numbers, because one without a majority cannot know its partner's, and a repeated number would let a late NDEATH end the new session"}
   in a redundant pair, the standby's backlog is sent while its partner is active: {status: todo, why: "a node has one session, so the records would have to pass through the partner; they wait for a switch, within the buffer's limits"}
-  aliases are stable: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
+  aliases are stable: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
   aliases can be switched off, and integers from 2^63 are UInt64: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_births.py]}
   a dead device stays dead across a restart, and its calculated values survive: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_dead_devices.py]}
   a forbidden device or subscription does not delay others, and rejected values stay on disk: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_rejections.py]}
-  rebirth on request: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node_commands.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/test_sparkplug_node.py]}
-  STATE of the primary host: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/test_sparkplug_node.py]}
-  STATE in the Sparkplug 2.2 format: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_old_state.py, tests/system/test_cloud_services.py], how: "with a scripted host"}
+  rebirth on request: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node_commands.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/publishing/test_sparkplug_node.py]}
+  STATE of the primary host: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/publishing/test_sparkplug_node.py]}
+  STATE in the Sparkplug 2.2 format: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_old_state.py, tests/system/publishing/test_cloud_services.py], how: "with a scripted host"}
   a DCMD with more than 64 metrics: {status: exempt, why: "it is rejected as a whole, which the log and the node's metrics report"}
-  metrics of the node itself (NDATA): {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_uplink.py]}
-  DCMD writes tags that a rule allows, with all checks: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node_commands.py, tests/system/test_sparkplug_node.py]}
-  renamed metrics, metrics in folders: {status: done, proof: [tests/client/sparkplug/wire/test_sparkplug_node.py, tests/system/test_sparkplug_node.py]}
+  metrics of the node itself (NDATA): {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_uplink.py]}
+  DCMD writes tags that a rule allows, with all checks: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node_commands.py, tests/system/publishing/test_sparkplug_node.py]}
+  renamed metrics, metrics in folders: {status: done, proof: [tests/kit/sparkplug/wire/test_sparkplug_node.py, tests/system/publishing/test_sparkplug_node.py]}
   renamed devices: {status: todo, why: "in rules of this uplink, `rename` accepts only tags"}
 
 conformance:

@@ -6,13 +6,13 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from gateway.client.sparkplug.wire.node import EdgeNode, Outgoing
-from gateway.core.accounting import DropReason
 from gateway.core.batch import Batch
-from gateway.pipeline.flow.batch_rows import select_rows
+from gateway.core.health.accounting import DropReason
+from gateway.kit.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.rejected import RejectedStore, Rejection, RejectionScope
+from gateway.pipeline.flow.reporting.batch_rows import select_rows
 from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.mqtt.hangups import HANG_UP
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher

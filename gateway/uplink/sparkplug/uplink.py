@@ -10,9 +10,14 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, TypeAlias
 
-from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
-from gateway.client.mqtt.wire.events import (
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
+from gateway.core.bounded import Level
+from gateway.core.clock import Clock
+from gateway.core.health.accounting import RecordCounts
+from gateway.core.point import Layout
+from gateway.core.poison import PoisonInputError, isolated
+from gateway.kit.mqtt.wire.events import (
     Acknowledged,
     Connected,
     Event,
@@ -22,17 +27,12 @@ from gateway.client.mqtt.wire.events import (
     Subscribed,
     TooLarge,
 )
-from gateway.client.mqtt.wire.packets import Subscription, Will
-from gateway.client.mqtt.wire.reasons import ReasonCode, describe
-from gateway.client.mqtt.wire.session import ClientSession, State
-from gateway.client.sparkplug.wire.columns import NO_NAMES
-from gateway.client.sparkplug.wire.commands import MetricCommand, RejectedMetric
-from gateway.client.sparkplug.wire.node import EdgeNode, HostOffline, Ignored
-from gateway.core.accounting import RecordCounts
-from gateway.core.bounded import Level
-from gateway.core.clock import Clock
-from gateway.core.point import Layout
-from gateway.core.poison import PoisonInputError, isolated
+from gateway.kit.mqtt.wire.packets import Subscription, Will
+from gateway.kit.mqtt.wire.reasons import ReasonCode, describe
+from gateway.kit.mqtt.wire.session import ClientSession, State
+from gateway.kit.sparkplug.wire.columns import NO_NAMES
+from gateway.kit.sparkplug.wire.commands import MetricCommand, RejectedMetric
+from gateway.kit.sparkplug.wire.node import EdgeNode, HostOffline, Ignored
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Outbox
 from gateway.pipeline.flow.rejected import RejectedStore

@@ -22,9 +22,9 @@ from gateway.core.role import Role
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status.status import Status
 from gateway.runtime.runtime import Gateway
-from tests.misbehaving_server import serving
+from tests.support.misbehaving_server import serving
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 HEAD = 'version: 1\ngateway: {name: g, site: s}\nhttp: {listen: "127.0.0.1:0"}\n'
 ENGINEER = Caller(name="erik", role=Role.ENGINEER)

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from tests.api.connections.connection_rig import assert_result, running, tapping
-from tests.certificates import Authority
-from tests.peers import free_port, mosquitto
+from tests.support.certificates import Authority
+from tests.support.peers import free_port, mosquitto
 
 pytestmark = pytest.mark.interop
 

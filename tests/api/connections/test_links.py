@@ -17,12 +17,12 @@ from gateway.aio.clock import SystemClock
 from gateway.api.connections.runner import DEVICES_MAX
 from gateway.features.demo.ports import free_port
 from tests.api.connections.connection_rig import assert_result, recording, running, tapping
-from tests.certificates import Authority
-from tests.declared_limits import reaches
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
 from tests.drivers.snmp.snmp_rig import BASE, serving_agent
-from tests.line_peer import LinePeer, line_peer
-from tests.peers import mosquitto, require
+from tests.support.certificates import Authority
+from tests.support.declared_limits import reaches
+from tests.support.line_peer import LinePeer, line_peer
+from tests.support.peers import mosquitto, require
 
 DRIVERS = Path(__file__).parents[2] / "drivers"
 

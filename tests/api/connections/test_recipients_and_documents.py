@@ -10,12 +10,12 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.api.connections.connection_rig import assert_result, recording, running
-from tests.certificates import Authority
-from tests.dead_port import dead_port
 from tests.drivers.hl7.http_rig import running_source
 from tests.features.alarms.notifications import mail_rig
 from tests.features.alarms.notifications.mail_rig import ANNA
-from tests.peers import require
+from tests.support.certificates import Authority
+from tests.support.dead_port import dead_port
+from tests.support.peers import require
 
 DESTINATION = "documents.destinations.d"
 

@@ -17,8 +17,8 @@ from gateway.core.plugin import DriverPlugin
 from gateway.core.role import Role
 from gateway.pipeline.plan.plugins import driver_plugin
 from tests.api.connections.connection_rig import BANNER, assert_result, body_of, recording, running
-from tests.dead_port import dead_port
-from tests.declared_limits import reaches
+from tests.support.dead_port import dead_port
+from tests.support.declared_limits import reaches
 
 
 def modbus(address):

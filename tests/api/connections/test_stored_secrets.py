@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from tests.api.connections.connection_rig import assert_result, recording, running
-from tests.certificates import Authority
+from tests.support.certificates import Authority
 
 STORED, TYPED = "stored-secret-1", "typed-secret-2"
 REJECT = bytes.fromhex("20 03 00 86 00")  # CONNACK: bad user name or password

@@ -7,16 +7,16 @@ import json
 from pathlib import Path
 from urllib.parse import urlencode
 
-from gateway.aio.threads import Worker
-from gateway.api.management.access_log import AccessLog
-from gateway.api.management.configuration_files import ConfigurationFiles
-from gateway.api.management.configuration_setup import configuration_resource
+from gateway.aio.tasks.threads import Worker
+from gateway.api.management.auth.access_log import AccessLog
+from gateway.api.management.editor.configuration_files import ConfigurationFiles
+from gateway.api.management.editor.configuration_setup import configuration_resource
 from gateway.api.management.router import Router
 from gateway.api.request import Caller, Request
 from gateway.core.role import Role
 from gateway.disk.audit.access import AccessAudit
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.plan.config_dry_run import dry_run_config
+from gateway.pipeline.plan.trial.config_dry_run import dry_run_config
 from tests.api.management.management_rig import OffsetClock
 from tests.change.fake_gateway import FakeGateway
 

@@ -11,23 +11,23 @@ from typing import Any
 import msgspec
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.threads import Worker
-from gateway.api.management.access import Access
-from gateway.api.management.access_log import AccessLog
-from gateway.api.management.configuration_files import ConfigurationFiles
-from gateway.api.management.configuration_secrets import SecretsResource
-from gateway.api.management.configuration_setup import configuration_resource
+from gateway.aio.tasks.threads import Worker
+from gateway.api.management.auth.access import Access
+from gateway.api.management.auth.access_log import AccessLog
+from gateway.api.management.editor.configuration_files import ConfigurationFiles
+from gateway.api.management.editor.configuration_secrets import SecretsResource
+from gateway.api.management.editor.configuration_setup import configuration_resource
 from gateway.api.management.router import Router
 from gateway.api.request import ApiError, Caller, Request, Response
 from gateway.api.route import Route
 from gateway.config.credentials import credential_path
 from gateway.disk.audit.access import AccessAudit, AccessRecord
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult
+from gateway.pipeline.plan.trial.config_dry_run import ConfigDryRunResult
 from tests.aio.memory import LoopClock
 from tests.change.fake_gateway import FakeGateway
 from tests.disk.faulty import FaultyFileSystem
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 PASSWORD = "long enough 1"
 

@@ -9,15 +9,15 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.management.access_changes import AccessChanges
-from gateway.api.management.access_log import AccessLog
-from gateway.api.management.configuration_setup import configuration_resource
+from gateway.api.management.auth.access_log import AccessLog
+from gateway.api.management.editor.configuration_setup import configuration_resource
 from gateway.api.request import ApiError, Caller, Request, Response
 from gateway.core.role import Role
 from tests.api.management.management_rig import FixedWallClock, Rig
 from tests.change.fake_gateway import FakeGateway
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 ENGINEER = Caller(name="erik", role=Role.ENGINEER)
 ADMINISTRATOR = Caller(name="anna", role=Role.ADMINISTRATOR)

@@ -6,8 +6,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from drivers.opcua.application_certificate import make_certificate
-from drivers.opcua.certificates import CertificateFolder
+from drivers.opcua.security.application_certificate import make_certificate
+from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.wire.chunks import ChannelError
 from gateway.api.management.certificate_list import list_certificates, trust_store
 from gateway.config.load import load

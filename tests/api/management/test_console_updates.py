@@ -11,7 +11,7 @@ from gateway.api.management.service import ManagementService
 from gateway.api.management.wire import AlarmCounts, Changes, ConsoleState
 from tests.aio.memory import LoopClock
 from tests.api.v1_rig import make_ports
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 class Console:
@@ -28,7 +28,7 @@ class Console:
 
 
 def test_expiring_certificate_and_audit_errors_are_warnings() -> None:
-    """Certificate warnings also raise an alarm: see `gateway.features.alarms.system_alarms`."""
+    """Certificate warnings also raise an alarm: see `gateway.features.alarms.system.system_alarms`."""
 
     async def main() -> None:
         clock: Any = LoopClock()

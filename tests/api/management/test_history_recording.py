@@ -13,7 +13,7 @@ from gateway.api.management.router import Router
 from gateway.api.request import Caller, Request
 from gateway.core.role import Role
 from tests.features.alarms.alarm_rig import SITE, compile_config
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 HISTORY = 'journal: {history: {match: ["*/*", "!tank/plain"]}}\n'
 

@@ -14,13 +14,13 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.management.job import EndedJob, Job
 from gateway.api.management.jobs import Jobs
 from gateway.api.request import ApiError
 from gateway.core.role import Role
 from gateway.disk.memory_file import create_memory_file
-from tests.descriptors import open_descriptors
+from tests.support.descriptors import open_descriptors
 
 
 def run_job(folder: Path, argument: str, *, is_stopped: bool = False) -> tuple[Job, int]:

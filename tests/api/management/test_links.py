@@ -16,7 +16,7 @@ from gateway.core.quality import GOOD
 from gateway.core.role import Role
 from gateway.pipeline.views.source import DeviceStatus, LinkStatus
 from tests.aio.memory import LoopClock
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 REASON: Final = "no response within the timeout"
 LINK_REASON: Final = f"connected, but no device is responding: {REASON}"

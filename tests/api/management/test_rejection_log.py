@@ -9,7 +9,7 @@ import pytest
 
 from gateway.api.management.channel import Channel
 from gateway.cluster.storage.service import _StoreSocketProtocol
-from gateway.core.peer_log import PeerLog
+from gateway.core.health.peer_log import PeerLog
 
 
 def console(peer_log: PeerLog) -> asyncio.Protocol:

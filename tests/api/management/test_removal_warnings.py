@@ -11,8 +11,8 @@ from gateway.config.load import load
 from gateway.core.alarms import Alarms
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
-from tests.dead_port import dead_port
-from tests.timeouts import scaled_timeout
+from tests.support.dead_port import dead_port
+from tests.support.timeouts import scaled_timeout
 
 SITE = """
 version: 1

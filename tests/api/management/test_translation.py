@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.management.translation import TranslationResource
 from gateway.api.request import ApiError, Caller, Request
 from gateway.config.load import load

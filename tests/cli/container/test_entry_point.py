@@ -12,7 +12,7 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from gateway.cli.console_address import invitation
+from gateway.cli.consoles.console_address import invitation
 from gateway.cli.container.volume import Volume
 from gateway.cli.main import cli
 from gateway.config.starter import starter
@@ -23,9 +23,9 @@ from gateway.fleet.rollout import Policy
 from tests.cli.container.rig import GATEWAY, descendants, entry_point, is_running
 from tests.console.api_client import PASSWORD
 from tests.console.http_requests import log_in, send_request
-from tests.dead_port import dead_port
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
+from tests.support.dead_port import dead_port
 from tests.system.waiting import until
 
 

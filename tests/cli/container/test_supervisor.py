@@ -21,7 +21,7 @@ from tests.system.waiting import ROOT, until
 SUPERVISOR = """
 import sys
 from pathlib import Path
-from gateway.aio.logs import set_up_logs
+from gateway.aio.host.logs import set_up_logs
 from gateway.cli.container import sidecars, supervisor, volume
 set_up_logs()
 supervisor.TICK_S = supervisor.RESTART_DELAY_S = sidecars.FIRST_RETRY_S = 0.02

@@ -4,13 +4,13 @@ import asyncio
 from contextlib import asynccontextmanager
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.cluster.cache.connection import StoreConnection
 from gateway.cluster.cache.file import CacheFile
 from gateway.cluster.cache.store import CachedStore, Settings
 from gateway.cluster.incoming import client_name_of, contexts
-from gateway.cluster.link import open_link
 from gateway.cluster.peers import MemberAddress
+from gateway.cluster.remote.link import open_link
 from tests.cluster.credentials import NAME, make_client, running_member
 
 

@@ -7,20 +7,20 @@ import asyncio
 from collections import deque
 from contextlib import asynccontextmanager
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.cluster.cache.connection import StoreConnection
 from gateway.cluster.cache.file import CacheFile
 from gateway.cluster.cache.store import CachedStore, Settings
 from gateway.cluster.cache_requests import CacheRequests
 from gateway.cluster.clients import execute
-from gateway.cluster.link import Link, handshake
-from gateway.cluster.store import Store
-from gateway.cluster.watchers import IDLE_TIMEOUT_NS, Watchers
+from gateway.cluster.remote.link import Link, handshake
+from gateway.cluster.state.store import Store
+from gateway.cluster.state.watchers import IDLE_TIMEOUT_NS, Watchers
 from gateway.cluster.wire.commands import Put, Request
 from gateway.cluster.wire.sessions import Receiver
 from tests.aio.memory import LoopClock, Wire
 from tests.simulation.gateway.threads import LoopEnvironment
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 SEGMENT_BYTES = 2800
 

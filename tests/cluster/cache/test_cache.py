@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.supervisor import Supervisor
-from gateway.cluster.cache.config import CacheSection
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.cluster.cache.service import CacheService
+from gateway.cluster.settings.cache import CacheSection
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
-from tests.dead_port import dead_port
+from tests.support.dead_port import dead_port
 
 
 def test_service_keeps_running_if_new_certificates_are_unusable(tmp_path):

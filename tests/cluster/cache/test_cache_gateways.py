@@ -8,11 +8,11 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cluster.cli.group import cluster
-from gateway.cluster.guards import guard_key
+from gateway.cluster.state.guards import guard_key
 from gateway.cluster.wire.commands import Delete, Put
 from tests.cluster.member_rig import TcpProxy, cache_gateway
 from tests.cluster.members import Members
-from tests.release import release_prefix, unpack_release
+from tests.support.release import release_prefix, unpack_release
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 

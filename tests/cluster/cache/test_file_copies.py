@@ -10,13 +10,14 @@ from contextlib import asynccontextmanager
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.threads import Worker
-from gateway.cluster import file_exchange, watchers
+from gateway.aio.tasks.threads import Worker
 from gateway.cluster.cache import store as store_module
 from gateway.cluster.cache.file_copies import FileCopies
-from gateway.cluster.contents import Contents
-from gateway.cluster.file_exchange import FileExchange
-from gateway.cluster.link import NoAnswer
+from gateway.cluster.files import file_exchange
+from gateway.cluster.files.contents import Contents
+from gateway.cluster.files.file_exchange import FileExchange
+from gateway.cluster.remote.link import NoAnswer
+from gateway.cluster.state import watchers
 from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem

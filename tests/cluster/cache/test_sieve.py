@@ -3,7 +3,7 @@
 import random
 
 from gateway.cluster.cache.sieve import Sieve
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 def fill(sieve, *keys, size=1):
@@ -26,7 +26,7 @@ def test_hand_skips_visited_entries_and_resumes_from_there():
     assert [entry.key for entry in sieve] == [*"ABDFGHI"]
 
 
-@reaches("gateway.cluster.cache.config.CacheSection.max_bytes")
+@reaches("gateway.cluster.settings.cache.CacheSection.max_bytes")
 def test_size_is_bounded_and_held_entries_are_never_evicted():
     dice, sieve = random.Random(6), Sieve(1000)
     for number in range(20):

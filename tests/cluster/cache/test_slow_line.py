@@ -10,14 +10,14 @@ from unittest import mock
 import msgspec
 import pytest
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.cluster import subscriptions
 from gateway.cluster.cache.store import StoreUnreachableError
 from gateway.cluster.cli import watch as watch_command
-from gateway.cluster.contents import Contents
-from gateway.cluster.file_exchange import FileExchange
-from gateway.cluster.guards import guard_key
-from gateway.cluster.store import Store
+from gateway.cluster.files.contents import Contents
+from gateway.cluster.files.file_exchange import FileExchange
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.store import Store
 from gateway.cluster.subscriptions import Subscription, Subscriptions
 from gateway.cluster.wire.caching import Fingerprint, Sync
 from gateway.cluster.wire.commands import Close, Delete, Open, Outcome
@@ -29,9 +29,9 @@ from gateway.terminal.control_client import NoGatewayError
 from tests.aio.memory import LoopClock
 from tests.cluster.cache.cache_laws import simulate
 from tests.cluster.cache.simulated_line import Line, SimulatedMember, within
-from tests.declared_limits import reaches
 from tests.simulation.gateway.threads import LoopEnvironment
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 LARGE = random.Random(0).randbytes(500_000)
 

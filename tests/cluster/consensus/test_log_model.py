@@ -25,7 +25,7 @@ from gateway.cluster.consensus.strategy import (
     Snapshot,
 )
 from gateway.core.errors import InvariantError
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 FIRST = Members((1, 2, 3))
 MEMORY = 700

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.cluster.consensus.raft_simulation import MS, RaftSimulation
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.simulation
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from gateway.cluster.consensus.pbft import clients
-from tests.cluster.consensus.liar_schedule import LiarSchedule
+from tests.cluster.consensus.pbft.liar_schedule import LiarSchedule
 from tests.cluster.consensus.random_schedule import ALGORITHMS, RandomSchedule
 from tests.cluster.consensus.steps import REMEMBERED, SEEDS, STEPS
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 
 @seeds(2, of=SEEDS)

@@ -22,10 +22,10 @@ from gateway.cluster.consensus.zab.messages import Propose
 from gateway.cluster.consensus.zab.zab import Zab
 from gateway.core.errors import InvariantError
 from tests.cluster.consensus.invariants import InvariantViolationError
-from tests.cluster.consensus.liar_schedule import LiarSchedule
+from tests.cluster.consensus.pbft.liar_schedule import LiarSchedule
 from tests.cluster.consensus.random_schedule import RandomSchedule
 from tests.cluster.consensus.steps import REMEMBERED, SEEDS, STEPS
-from tests.seeds import sample
+from tests.support.seeds import sample
 
 Patch = pytest.MonkeyPatch
 

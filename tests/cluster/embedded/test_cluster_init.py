@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.cluster.api import (
     ClusterRequest,
     WatchRequest,
@@ -23,7 +23,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.views.source import ClusterView
 from tests.api.v1_rig import make_ports, make_router, send_sync
 from tests.cluster.embedded.cluster_site import load_section, site
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def view_of(config: Path, state: Path) -> ClusterView:

@@ -9,7 +9,7 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.cluster.embedded import reads as cluster_reads
-from gateway.cluster.requests import Rejection, UnknownOutcome
+from gateway.cluster.server.requests import Rejection, UnknownOutcome
 
 LOST, NO_LEADER = UnknownOutcome("member 1 is no longer the leader"), Rejection("nobody leads")
 

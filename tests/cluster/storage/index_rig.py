@@ -9,10 +9,10 @@ from pathlib import Path
 
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.generated import storage_service_pb2 as schema
-from gateway.cluster.storage.indexer import Indexer
-from gateway.cluster.storage.queries import Query
+from gateway.cluster.storage.search.indexer import Indexer
+from gateway.cluster.storage.search.queries import Query
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 @asynccontextmanager

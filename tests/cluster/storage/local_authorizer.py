@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import grpc
 
-from gateway.cluster.storage.calls import Context
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
+from gateway.cluster.storage.rpc.calls import Context
 
 
 class LocalApplication:

@@ -17,11 +17,11 @@ from gateway.cluster.storage.errors import fault_from_trailers
 from gateway.cluster.storage.generated.error_pb2 import Fault
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from gateway.cluster.storage.health import HealthService
+from gateway.cluster.storage.rpc.storage_service import StorageService
 from gateway.cluster.storage.server import RpcServer
-from gateway.cluster.storage.storage_service import StorageService
 from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 @asynccontextmanager

@@ -15,10 +15,10 @@ import grpc
 
 from gateway.cluster.storage.generated.application_service_pb2 import GetTokenRequest
 from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
-from tests.client.simulate.simulator import gateway as say
+from tests.kit.simulate.simulator import gateway as say
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, STOP_S, until
-from tests.timeouts import scaled_timeout
 
 Metadata: TypeAlias = tuple[tuple[str, str], ...]
 EVERYTHING: Final = "everything"

@@ -7,10 +7,10 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
 
 from gateway.cluster.client import RangeResult
-from gateway.cluster.queries import RESULT_KEYS_MAX, look_up, read_changes
+from gateway.cluster.state.queries import RESULT_KEYS_MAX, look_up, read_changes
+from gateway.cluster.state.store import Store
 from gateway.cluster.storage.embedded_engine import error_from_text
 from gateway.cluster.storage.engine import Gather, NoAnswer, WriteIdentity
-from gateway.cluster.store import Store
 from gateway.cluster.wire.changes import Change, Follow
 from gateway.cluster.wire.commands import Open, Operation, Outcome, Request, operation_error
 from gateway.cluster.wire.frames import RangeRequest, Reply

@@ -5,7 +5,7 @@ import asyncio
 from gateway.api.management.wire import Reply, StorageState
 from gateway.cluster.storage.service import NOT_RUNNING, RECONNECT_WAIT_S, StorageAccess
 from tests.aio.memory import LoopClock
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 class Process:

@@ -8,7 +8,7 @@ import pytest
 from gateway.api.management.wire import StorageState
 from gateway.cluster.storage.components import SiteProgress, storage_components
 from gateway.cluster.storage.generated import storage_service_pb2 as m
-from gateway.core.components import ListenerLoad
+from gateway.core.health.components import ListenerLoad
 from tests.cluster.storage.serving import expect_error, serving
 from tests.pipeline.status.status_rig import Plant
 

@@ -10,12 +10,12 @@ import pytest
 from grpc_health.v1.health_pb2 import HealthCheckRequest
 from grpc_health.v1.health_pb2_grpc import HealthStub
 
-from gateway.aio.grpc_connections import peer_address
+from gateway.aio.server.grpc_connections import peer_address
 from gateway.cluster.storage import server
 from gateway.cluster.storage.generated.storage_service_pb2 import ReadRequest
-from gateway.core.components import ListenerLoad
+from gateway.core.health.components import ListenerLoad
 from tests.cluster.storage.serving import serving
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
 

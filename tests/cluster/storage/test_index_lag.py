@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cluster.storage import indexer as module
+from gateway.cluster.storage.search import indexer as module
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.index_rig import following
 from tests.cluster.storage.objects.site import until
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 def test_a_lagging_index_warns_until_it_has_caught_up(

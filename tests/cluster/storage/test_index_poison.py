@@ -9,18 +9,18 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.cluster.storage import indexer as indexer_module
 from gateway.cluster.storage.entries import DETAILS, Details, Time, version_key
 from gateway.cluster.storage.entry_messages import parse_labels
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated import entry_pb2
 from gateway.cluster.storage.generated import storage_service_pb2 as schema
-from gateway.cluster.storage.index import EntryIndex
-from gateway.cluster.storage.queries import Query
+from gateway.cluster.storage.search import indexer as indexer_module
+from gateway.cluster.storage.search.index import EntryIndex
+from gateway.cluster.storage.search.queries import Query
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from tests.cluster.storage.direct_store import DirectStore
 from tests.cluster.storage.index_rig import count, following
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 def time_label(year: int, nanos: int = 0) -> entry_pb2.LabelValue:

@@ -55,7 +55,7 @@ async def test_a_value_larger_than_a_message_is_invalid() -> None:
 @in_loop
 async def test_a_watch_has_heartbeats_while_only_other_keys_change(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cluster.storage.copy.HEARTBEAT_S", 3600)  # the subscription is never idle
-    monkeypatch.setattr("gateway.cluster.storage.storage_service.HEARTBEAT_S", 0)
+    monkeypatch.setattr("gateway.cluster.storage.rpc.storage_service.HEARTBEAT_S", 0)
     async with serving() as rig:
         watch = rig.storage.Watch(m.WatchRequest(ranges=[{"prefix": "a"}, {"prefix": "c"}]))
         await watch.read()

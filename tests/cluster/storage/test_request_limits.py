@@ -24,13 +24,13 @@ from gateway.cluster.storage.http import server as http_server
 from gateway.cluster.storage.http.message_size import exceeds
 from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.limits import ANONYMOUS_BYTES_MAX, LIST_ITEMS_MAX, MESSAGE_BYTES_MAX
-from gateway.cluster.storage.storage_service import StorageService
-from gateway.core.jwt import base64url
+from gateway.cluster.storage.rpc.storage_service import StorageService
+from gateway.core.encoding.jwt import base64url
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.declared_limits import reaches
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 WRITE_MANY = "/edgegateway.v1.StorageService/WriteMany"
 JUNK = b"\xff\xff\xff"

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from gateway.cluster.state.store import Store
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.error_pb2 import REASON_COMPACTED
-from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.engines import etcd_rig, nats_rig
 from tests.cluster.storage.engines.etcd_members import EtcdMembers

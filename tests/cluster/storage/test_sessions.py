@@ -12,7 +12,7 @@ from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.entry_pb2 import WriteIdentity
 from gateway.cluster.storage.sessions import Sessions
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def test_first_session_of_a_site_is_valid_at_a_lagging_member() -> None:

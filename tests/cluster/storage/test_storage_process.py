@@ -16,8 +16,8 @@ from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageSe
 from tests.cluster.members import Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.kills
 

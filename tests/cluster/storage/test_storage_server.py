@@ -12,13 +12,14 @@ from grpc_health.v1.health_pb2_grpc import HealthStub
 from grpc_reflection.v1alpha import reflection_pb2 as r
 from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
 
-from gateway.cluster.storage import health, storage_service
+from gateway.cluster.storage import health
 from gateway.cluster.storage.generated import error_pb2 as errors
 from gateway.cluster.storage.generated import storage_service_pb2 as m
+from gateway.cluster.storage.rpc import storage_service
 from gateway.cluster.storage.server import RpcServer
 from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.serving import expect_error, serving
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 Status = h.HealthCheckResponse
 SERVICE = "edgegateway.v1.StorageService"

@@ -18,8 +18,8 @@ from gateway.cluster.storage.generated.storage_service_pb2 import DESCRIPTOR
 from tests.clients.programs import CLIENTS, build, cargo, go_program, node, run
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop]
 

@@ -12,7 +12,7 @@ from gateway.cluster.storage.generated import entry_pb2 as e
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from tests.cluster.storage.service_checks import write
 from tests.cluster.storage.serving import expect_error, serving
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 @reaches(

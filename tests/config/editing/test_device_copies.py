@@ -9,10 +9,10 @@ from gateway.config.editing.device_copies import COPIED_TAGS_MAX, COPIES_MAX
 from gateway.config.editing.document import EditError
 from gateway.config.editing.series import count_up
 from gateway.config.load import check
-from gateway.config.served_tables import served_table
+from gateway.config.resolve.served_tables import served_table
 from gateway.pipeline.plan.kinds import kinds
 from tests.config.editing.edit_rig import edit, edit_files, operation
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 SITE = """version: 1
 gateway: {name: gw, site: hall}

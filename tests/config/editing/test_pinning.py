@@ -9,7 +9,7 @@ from gateway.cli.addresses import addresses
 from gateway.config.editing.operations import Operation, apply_operations
 from gateway.config.editing.workspace import Workspace
 from gateway.config.load import load
-from gateway.config.served_tables import served_table
+from gateway.config.resolve.served_tables import served_table
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 

@@ -13,7 +13,7 @@ from gateway.config.editing.entries import Entries
 from gateway.config.editing.workspace import Workspace
 from gateway.config.files import STARTER
 from gateway.config.load import check
-from gateway.config.tree import Mapping, Scalar, to_python
+from gateway.config.parsing.tree import Mapping, Scalar, to_python
 from gateway.pipeline.plan.kinds import kinds
 from tests.config.editing.edit_rig import edit_files
 from tests.config.editing.edit_rig import operation as op

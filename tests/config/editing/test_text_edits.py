@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from gateway.config.editing import splices, workspace
 from gateway.config.editing.document import Document, EditError
-from gateway.config.reader import read_text
-from gateway.config.tree import to_python
+from gateway.config.parsing.reader import read_text
+from gateway.config.parsing.tree import to_python
 from tests.config.editing.edit_rig import edit, edit_files
 from tests.config.editing.edit_rig import operation as op
 

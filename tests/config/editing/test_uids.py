@@ -15,8 +15,8 @@ from gateway.config.editing.document import EditError
 from gateway.config.editing.operations import Operation, apply_operations
 from gateway.config.editing.workspace import Workspace
 from gateway.config.load import check, load
-from gateway.config.outlines import outline_of
-from gateway.core.outline import Succession
+from gateway.config.resolve.outlines import outline_of
+from gateway.core.changes.outline import Succession
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.tables.site_tags import TagTables

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from gateway.config.editing.document import Document, Leaf
 from gateway.config.editing.operations import Operation, apply_operations
 from gateway.config.editing.workspace import Workspace
-from gateway.config.inline_secrets import find_suspects
-from gateway.config.tag_tables import tables_in
+from gateway.config.secrets.inline_secrets import find_suspects
+from gateway.config.tags.tag_tables import tables_in
 from gateway.pipeline.plan.kinds import kinds
 
 BODIES = (
@@ -55,7 +55,7 @@ def test_the_tree_has_the_same_values_and_offsets(text):
 
 @given(files(), st.sampled_from(["", "\ufeff"]))
 def test_the_same_secrets_are_found(text, mark):
-    with mock.patch("gateway.config.inline_secrets.tables_in", return_value=[]):
+    with mock.patch("gateway.config.secrets.inline_secrets.tables_in", return_value=[]):
         expected = find_suspects(mark + text, kinds())
     assert find_suspects(mark + text, kinds()) == expected
 

@@ -5,7 +5,7 @@ import shutil
 
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
-from tests.client.simulate.simulator import gateway
+from tests.kit.simulate.simulator import gateway
 
 
 class ImportSite:

@@ -16,9 +16,9 @@ from drivers.bacnet.wire.values import Enumerated
 from gateway.config.load import load
 from gateway.core.command import Command
 from gateway.pipeline.plan.kinds import kinds
-from tests.client.recording_sink import RecordingSink
+from tests.kit.recording_sink import RecordingSink
+from tests.support.virtual_time import Outside, run
 from tests.torture.plant_surroundings import VirtualClock
-from tests.virtual_time import Outside, run
 
 
 class FaultyDevice(SimulatedDevice):

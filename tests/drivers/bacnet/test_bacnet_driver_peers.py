@@ -9,7 +9,7 @@ from gateway.aio.clock import SystemClock
 from gateway.features.demo.ports import free_port
 from tests.drivers.bacnet.bacnet_site import Site
 from tests.drivers.bacnet.wire.interop_rig import device
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 INPUTS = 150
 TAGS = {f"t{n}": {"at": f"AI:{n}"} for n in range(INPUTS)} | {

@@ -5,7 +5,7 @@ from asyncio import sleep
 
 from drivers.bacnet.wire.names import Service
 from gateway.core.batch import Cause
-from gateway.core.line_load import estimate_line_loads
+from gateway.core.health.line_load import estimate_line_loads
 from tests.drivers.bacnet.bacnet_site import FaultyDevice, in_virtual_time, where
 
 SETPOINT = {"sp": {"at": "AV:1", "write": {"verify": "readback"}}}

@@ -15,8 +15,8 @@ from drivers.bacnet.wire.services import IAm, Notification, Reference, encode_re
 from drivers.bacnet.wire.values import ObjectId
 from gateway.core.errors import LinkError, RemoteProtocolError
 from tests.aio.memory import LoopClock
-from tests.declared_limits import reaches
-from tests.virtual_time import Outside, now_ns, run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import Outside, now_ns, run
 
 POINT = Reference(ObjectId(0, 1))
 

@@ -7,8 +7,8 @@ import pytest
 from drivers.bacnet.subscribed_values import WAITING_MAX
 from drivers.bacnet.wire.names import Property, Service
 from drivers.bacnet.wire.values import Enumerated
-from tests.declared_limits import reaches
 from tests.drivers.bacnet.bacnet_site import FaultyDevice, in_virtual_time
+from tests.support.declared_limits import reaches
 
 
 async def subscribed(site, *, hidden=(), **options):

@@ -19,8 +19,8 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.peers import ROOT
-from tests.timeouts import scaled_timeout
+from tests.support.peers import ROOT
+from tests.support.timeouts import scaled_timeout
 
 QEMU = "qemu-system-x86_64"
 MODULES = (

@@ -18,7 +18,7 @@ from gateway.core.point import Value
 from gateway.core.quality import describe
 from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.scripted_protocol import ScriptedProtocol
-from tests.timeouts import Deadline
+from tests.support.timeouts import Deadline
 
 
 class SystemClock:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.loaded_modules import assert_not_loaded
+from tests.support.loaded_modules import assert_not_loaded
 
 PROGRAM = """
 import json, sys, threading

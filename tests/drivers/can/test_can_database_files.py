@@ -5,7 +5,7 @@ import pytest
 from drivers.can.database.load import FILE_BYTES_MAX, load_databases, read_database
 from drivers.can.tools.import_database import read_messages
 from gateway.core.errors import ConfigError
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 TEXT = 'BO_ 256 Pack: 1 X\n SG_ State : 0|8@1+ (1,0) [0|0] "" X\nVAL_ 256 State 1 "%s" ;\n'
 

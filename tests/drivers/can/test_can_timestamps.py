@@ -3,9 +3,9 @@
 import pytest
 
 from drivers.can.readings import DeviceReadings, ScannedTags
-from gateway.client.device_health import DeviceHealth
 from gateway.core import quality as q
-from gateway.pipeline.flow.report import ReportOn
+from gateway.kit.device_health import DeviceHealth
+from gateway.pipeline.flow.reporting.report import ReportOn
 from tests.pipeline.flow.hub_rig import MS, Rig, S, layout, stream
 
 FIRST, SECOND = [0], [1]

@@ -22,9 +22,9 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.canopen_data_sheet import data_sheet_of
 from tests.drivers.can.rig import Received, SystemClock, command, until
 from tests.drivers.can.slcan_wire import slcan_wire
-from tests.line_peer import LinePeer, line_peer
-from tests.peers import require
-from tests.timeouts import Deadline
+from tests.support.line_peer import LinePeer, line_peer
+from tests.support.peers import require
+from tests.support.timeouts import Deadline
 
 pytestmark = pytest.mark.interop
 

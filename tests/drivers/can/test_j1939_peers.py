@@ -19,8 +19,8 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.driver_rig import running
 from tests.drivers.can.rig import Received, SystemClock, command, until
 from tests.drivers.can.slcan_wire import slcan_wire
-from tests.line_peer import LinePeer, line_peer
-from tests.peers import require
+from tests.support.line_peer import LinePeer, line_peer
+from tests.support.peers import require
 
 PROPRIETARY_A, PROPRIETARY_B = 0xEF00, 0xFF10
 GATEWAY, ENGINE = 0xF9, 0x00

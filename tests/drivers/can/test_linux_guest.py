@@ -8,7 +8,7 @@ import pytest
 
 from tests.drivers.can.linux_guest import GuestUnavailableError, run_in_guest
 from tests.drivers.can.linux_scenarios import MARK, SCENARIOS
-from tests.peers import in_ci, require_x86
+from tests.support.peers import in_ci, require_x86
 
 pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(1800)]
 

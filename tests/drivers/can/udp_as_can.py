@@ -9,7 +9,7 @@ import socket
 import struct
 
 from drivers.can.bus.network_interface import InterfaceState
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 CAN0 = InterfaceState(name="can0", is_up=True, kind="can", mtu=16, bitrate=500_000, state="error active")
 

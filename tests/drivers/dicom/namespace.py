@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
-from tests.timeouts import scaled_timeout
 
 
 def run_in_namespace(scenario: Callable[[Path], None], folder: Path) -> None:

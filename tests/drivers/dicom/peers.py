@@ -10,9 +10,9 @@ from typing import Any
 
 from pydicom.filereader import read_file_meta_info
 
-from tests.search_path import prefer_system_programs
+from tests.support.search_path import prefer_system_programs
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
-from tests.timeouts import scaled_timeout
 
 PORT, ARCHIVE = 11112, 11113
 

@@ -16,7 +16,7 @@ from drivers.dicom.documents import KIND
 from drivers.dicom.wire.association import REQUEST_HEAD_BYTES, Rejection, read_request, reject
 from drivers.dicom.wire.attributes import ATTRIBUTES
 from drivers.dicom.wire.dataset import UnreadableError, read
-from gateway.core.document import ABSENT
+from gateway.core.documents.document import ABSENT
 
 FILES = sorted((Path(pydicom.data.__file__).parent / "test_files").glob("*.dcm"))
 

@@ -23,10 +23,10 @@ from drivers.dicom.child.decompressor import DecoderEndedError, DecompressionErr
 from drivers.dicom.child.negotiation import EXPLICIT
 from drivers.dicom.child.sending import Sending
 from drivers.dicom.wire.parser import IMPLICIT
-from tests.declared_limits import reaches
 from tests.drivers.dicom.editing.edit_rig import FILES
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 PIXELS = dcmread(FILES / "MR_small.dcm").PixelData

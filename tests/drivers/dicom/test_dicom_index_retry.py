@@ -10,11 +10,11 @@ from types import SimpleNamespace
 
 from drivers.dicom.index import ObjectIndex
 from drivers.dicom.index_updater import IndexUpdater
-from gateway.aio.threads import Worker
-from gateway.core.components import ComponentState
+from gateway.aio.tasks.threads import Worker
 from gateway.core.document_transport import ArchivedDocument
+from gateway.core.health.components import ComponentState
 from tests.simulation.gateway.threads import LoopEnvironment
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 UNENCODABLE = "\ud800"
 

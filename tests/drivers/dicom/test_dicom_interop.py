@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.declared_limits import reaches
 from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import (
     associations,
@@ -17,7 +16,8 @@ from tests.drivers.dicom.scenarios import (
     storage,
     tools,
 )
-from tests.peers import require
+from tests.support.declared_limits import reaches
+from tests.support.peers import require
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 

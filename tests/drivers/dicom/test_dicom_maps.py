@@ -11,9 +11,9 @@ import pydicom.data
 import pytest
 
 from drivers.dicom.documents import KIND
-from gateway.cli.map_cases import check_document_map
-from gateway.config.documents import load_document_map
-from gateway.core.document import ABSENT, Document
+from gateway.cli.planning.map_cases import check_document_map
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import ABSENT, Document
 from gateway.features.documents.translation import Translation, inapplicable_maps, translate_document
 from gateway.pipeline.plan.documents import document_translator
 from tests.drivers.dicom.unusual_objects import WRONG_LENGTH, blob, image_with

@@ -12,7 +12,7 @@ from drivers.dicom.documents import KIND
 from drivers.dicom.receiver import _FileChunks
 from drivers.dicom.versions import Identity, read_identity
 from gateway.aio.clock import SystemClock
-from gateway.features.documents.router import DocumentService
+from gateway.features.documents.delivery.router import DocumentService
 
 SITE = """
 version: 1

@@ -18,7 +18,7 @@ from drivers.dicom.child.negotiation import EXPLICIT
 from drivers.dicom.child.sending import Sending
 from drivers.dicom.wire.parser import BIG_ENDIAN, IMPLICIT
 from tests.drivers.dicom.peers import data_set_bytes
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 FILES = Path(pydicom.data.__file__).with_name("test_files")

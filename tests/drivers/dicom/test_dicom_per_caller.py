@@ -12,7 +12,7 @@ from drivers.dicom import receiver as receiver_module
 from drivers.dicom.associations import Associations
 from drivers.dicom.config import DicomSource
 from drivers.dicom.receiver import DicomReceiver
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 @reaches("drivers.dicom.config.DicomSource.per_caller")

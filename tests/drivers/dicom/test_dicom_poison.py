@@ -23,13 +23,13 @@ from drivers.dicom.index import ObjectIndex
 from drivers.dicom.index_updater import IndexUpdater
 from drivers.dicom.receiver import DicomReceiver
 from drivers.dicom.worklist.attributes import STATE
-from gateway.aio.detached_worker import DetachedWorker
-from gateway.core.components import ComponentState
-from gateway.core.document import Document
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.core.document_transport import ArchivedDocument, OutgoingDocument
+from gateway.core.documents.document import Document
+from gateway.core.health.components import ComponentState
 from gateway.core.poison import PoisonInputError
 from gateway.features.documents.components import source_components
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 IMAGE = Path(pydicom.data.__file__).parent / "test_files/CT_small.dcm"
 

@@ -20,20 +20,20 @@ from drivers.dicom.receiver import DicomReceiver
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from drivers.folder.config import FolderSource
 from gateway.config.document_models import EndpointSpec
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.core.errors import StorageError
 from gateway.features.documents.api import DocumentRequest
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.endpoints import RunningSource
 from gateway.features.documents.records import LANE, id_text
 from gateway.features.documents.requests import _execute
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.routes import Route
-from gateway.features.documents.search import DocumentQuery
-from gateway.features.documents.sender import wait_committed
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.features.documents.storage.store import Destination
 from tests.features.documents.operations_rig import operations_of, run_with_site
 from tests.features.documents.service_rig import run
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 UID, CT = "1.2.3", "1.2.840.10008.5.1.4.1.1.2"
 FIELDS = {"SeriesInstanceUID": "1.2", "SOPInstanceUID": UID, "SOPClassUID": CT}

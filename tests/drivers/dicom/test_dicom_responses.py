@@ -15,11 +15,11 @@ from drivers.dicom.commitments import AwaitedCommitments
 from drivers.dicom.config import DicomDestination as Model
 from drivers.dicom.destination import DicomDestination
 from drivers.dicom.wire.terms import PROCEDURE_STEP
-from gateway.core.document import Document
 from gateway.core.document_transport import OutgoingDocument
+from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
-from tests.declared_limits import reaches
 from tests.drivers.dicom.unusual_objects import image_with
+from tests.support.declared_limits import reaches
 
 
 def test_responses_to_images_and_to_steps_that_do_not_name_their_request(tmp_path):

@@ -11,7 +11,7 @@ import pytest
 
 from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import services
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 

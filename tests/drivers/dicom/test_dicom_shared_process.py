@@ -26,12 +26,12 @@ from drivers.dicom.config import DicomSource as SourceModel
 from drivers.dicom.destination import DicomDestination
 from drivers.dicom.process import DicomProcess, Placement
 from drivers.dicom.receiver import DicomReceiver
-from gateway.core.document import Document
 from gateway.core.document_transport import OutgoingDocument
+from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from gateway.core.poison import PoisonInputError
 from tests.drivers.dicom.sample_image import IMAGE
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 DATA, DATA_SET = IMAGE.read_bytes(), pydicom.dcmread(IMAGE)
 DOCUMENT = OutgoingDocument(

@@ -7,10 +7,10 @@ from pydicom.dataset import Dataset
 
 from drivers.dicom.documents import KIND
 from drivers.dicom.wire.terms import PROCEDURE_STEP
-from gateway.core.clinical_identity import Identifier
-from gateway.core.document import Document
-from gateway.core.document_head import load_head
-from gateway.core.document_subjects import SubjectType
+from gateway.core.documents.clinical_identity import Identifier
+from gateway.core.documents.document import Document
+from gateway.core.documents.document_head import load_head
+from gateway.core.documents.document_subjects import SubjectType
 from gateway.features.documents.fields import FieldReader
 from tests.drivers.dicom.unusual_objects import WRONG_LENGTH, blob, image_with
 

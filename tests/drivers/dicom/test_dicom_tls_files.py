@@ -12,10 +12,10 @@ from drivers.dicom.config import DicomDestination as DestinationModel
 from drivers.dicom.config import DicomSource as SourceModel
 from drivers.dicom.destination import DicomDestination
 from drivers.dicom.receiver import DicomReceiver
-from gateway.core.document import Document
 from gateway.core.document_transport import OutgoingDocument
+from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
-from tests.certificates import Authority
+from tests.support.certificates import Authority
 
 
 @pytest.fixture

@@ -12,10 +12,9 @@ from pydicom.uid import ExplicitVRLittleEndian, ImplicitVRLittleEndian
 
 from drivers.dicom.documents import KIND
 from drivers.dicom.validation import validate
-from gateway.core.document import Document
-from gateway.core.document_editing import Content
+from gateway.core.documents.document import Document
+from gateway.core.documents.document_editing import Content
 from gateway.features.documents.fields import FieldReader
-from tests.declared_limits import reaches
 from tests.drivers.dicom.unusual_objects import (
     EXPLICIT_CODE,
     IMPLICIT_CODE,
@@ -24,6 +23,7 @@ from tests.drivers.dicom.unusual_objects import (
     image_with,
     sequence,
 )
+from tests.support.declared_limits import reaches
 
 EXPECTED = {"PatientID": "VIP7", "BodyPartExamined": "HEAD", "Rows": "128"}
 PRIVATE = {
@@ -101,9 +101,9 @@ def test_more_than_the_head_is_loaded_only_for_an_attribute_beyond_it():
     assert fields(data, ["(0050,0004)", "(7FE1,0010)"]) == {"(7FE1,0010)": "LATE"}
 
 
-@reaches("gateway.core.document_head.HEAD_BYTES_MAX")
+@reaches("gateway.core.documents.document_head.HEAD_BYTES_MAX")
 def test_attributes_too_far_into_the_object_are_unreadable(monkeypatch):
-    monkeypatch.setattr("gateway.core.document_head.HEAD_BYTES_MAX", 2 << 20)
+    monkeypatch.setattr("gateway.core.documents.document_head.HEAD_BYTES_MAX", 2 << 20)
     with pytest.raises(ValueError, match="more than 2 MiB before it"):
         fields(image_with(blob(3 << 20)))
 

@@ -16,13 +16,13 @@ from drivers.dicomweb.config import DicomWebDestination
 from drivers.dicomweb.destination import StowDestination
 from drivers.dicomweb.wire.store_response import Outcome, encode_json, encode_xml
 from gateway.cli.main import cli
-from gateway.core.document import Document
 from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
+from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError, StorageError
 from tests.api.connections.connection_rig import assert_result, running
-from tests.declared_limits import reaches
-from tests.misbehaving_server import endless, serving
-from tests.planted_patients import NUMBER
+from tests.support.declared_limits import reaches
+from tests.support.misbehaving_server import endless, serving
+from tests.support.planted_patients import NUMBER
 
 STORED = encode_json([Outcome("1.2", "1.3.1"), Outcome("1.2", "1.3.2")])
 

@@ -15,14 +15,14 @@ import pytest
 from pydicom import dcmread
 
 from gateway.features.demo.ports import free_port
-from tests.certificates import Authority
 from tests.drivers.dicom.peers import enlarge, send_unchanged
 from tests.drivers.dicom.sample_image import IMAGE
 from tests.drivers.dicomweb.web_rig import SCANNER, VIEWER, WebSite, image, values
-from tests.peers import require
-from tests.system.document_rig import PLANTED
+from tests.support.certificates import Authority
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
+from tests.system.documents.document_rig import PLANTED
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.integration
 

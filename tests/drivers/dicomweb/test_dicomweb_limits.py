@@ -14,9 +14,9 @@ from drivers.dicomweb.server import holdings, search, store
 from drivers.dicomweb.server.source import DicomWebServer
 from gateway.core.document_transport import ArchivedContent, ArchivedDocument
 from gateway.core.errors import StorageError
-from tests.declared_limits import reaches
 from tests.drivers.dicomweb.web_rig import MULTIPART, VIEWER, multipart
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 OBJECT = KIND.example(
     {"SOPClassUID": "1.2", "SOPInstanceUID": "1.3", "StudyInstanceUID": "1.4", "SeriesInstanceUID": "1.5"}

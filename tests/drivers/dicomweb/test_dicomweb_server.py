@@ -15,15 +15,15 @@ import pytest
 from pydicom import dcmread
 
 from drivers.dicom.committed import CommittedObjects
-from tests.declared_limits import reaches
 from tests.drivers.dicom.sample_image import IMAGE
 from tests.drivers.dicomweb.web_rig import MULTIPART, SCANNER, VIEWER, WebSite, image, multipart, values
 from tests.features.documents.audit_rig import lines as audit_lines
-from tests.peers import require
-from tests.planted_patients import NUMBER
-from tests.system.document_rig import PLANTED
+from tests.support.declared_limits import reaches
+from tests.support.peers import require
+from tests.support.planted_patients import NUMBER
+from tests.support.timeouts import scaled_timeout
+from tests.system.documents.document_rig import PLANTED
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 STUDY, INSTANCE, FAILED, STORED, REASON = "0020000D", "00080018", "00081198", "00081199", "00081197"
 AS_STORED = 'multipart/related; type="application/dicom"; transfer-syntax=*'

@@ -10,7 +10,7 @@ from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire.multipart import PART_HEADER_BYTES_MAX, Boundary, MultipartReader
 from drivers.dicomweb.wire.store_response import Outcome, encode_json, encode_xml, summarise
 from gateway.core.errors import RemoteProtocolError
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 CONTENT = st.lists(st.sampled_from([b"\r\n", b"-", b"--", b"\r\n--cu", b"\r\n--cutlery", b"\0"])).map(
     b"".join

@@ -15,11 +15,11 @@ from pydicom import dcmread
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.dicom.sample_image import IMAGE
-from tests.planted_patients import NUMBER
-from tests.system.document_rig import FAMILY, GIVEN
+from tests.support.planted_patients import NUMBER
+from tests.support.timeouts import scaled_timeout
+from tests.system.documents.document_rig import FAMILY, GIVEN
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 SCANNER, VIEWER = "scanner-0123456789abcdef", "viewer-0123456789abcdef"
 MULTIPART = 'multipart/related; type="application/dicom"; boundary=cut'

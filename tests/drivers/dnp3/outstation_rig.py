@@ -26,9 +26,9 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.dnp3.link_frames import data_frame
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.drivers.dnp3.pair import KEY, Pair
-from tests.peers import require
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import run
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import run
 
 SITE = """
 version: 1

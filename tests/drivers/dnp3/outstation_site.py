@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from drivers.dnp3.server import Dnp3Server
+from drivers.dnp3.serving.server import Dnp3Server
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.channel import Channel
 from drivers.dnp3.wire.controls import statuses
@@ -24,8 +24,8 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Status
 from tests.aio.memory import Wire
 from tests.drivers.iec104.controlled import ControlledSite
-from tests.running import server_of
-from tests.virtual_time import now_ns
+from tests.support.running import server_of
+from tests.support.virtual_time import now_ns
 
 OUTSTATION: Final = 10
 LINK: Final = "driver: dnp3, role: outstation, listen: 10.0.0.1"

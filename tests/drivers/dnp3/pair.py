@@ -11,9 +11,9 @@ from drivers.dnp3.wire.events import Event, KeysChanged, RequestReceived
 from drivers.dnp3.wire.master import MasterSession, Request
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
-from drivers.dnp3.wire.secure_master import SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
-from drivers.dnp3.wire.security_settings import SecuritySettings
+from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Operation, Status
 from drivers.dnp3.wire.update_keys import Credential
 from tests.drivers.dnp3.plant import Plant

@@ -14,8 +14,8 @@ from typing import Any
 from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.events import Event, Received, ResponseComplete
 from drivers.dnp3.wire.master import MasterSession, Request
-from tests.peers import LOOPBACK
-from tests.timeouts import scaled_timeout
+from tests.support.peers import LOOPBACK
+from tests.support.timeouts import scaled_timeout
 
 PEER = Path(__file__).parent / "opendnp3_peer.py"
 TIMEOUT_S = 15.0

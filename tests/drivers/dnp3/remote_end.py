@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from drivers.dnp3.assemble import LinkParts, compile_link, make_driver
-from drivers.dnp3.driver import Dnp3Driver
+from drivers.dnp3.polling.driver import Dnp3Driver
 from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.controls import with_statuses
 from drivers.dnp3.wire.event_buffer import EventBuffer
@@ -26,7 +26,7 @@ from tests.aio.memory import Network, Wire
 from tests.config.kinds import kinds
 from tests.drivers.dnp3.plant import ONLINE, Plant, point_event
 from tests.drivers.iec104.plant import PlantClock, RecordingSink, command
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 CONTROLS = frozenset(
     {Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE, Function.DIRECT_OPERATE_NO_ACK}

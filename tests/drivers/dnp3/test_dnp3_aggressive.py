@@ -9,14 +9,14 @@ from drivers.dnp3.wire import authentication as security
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
-from drivers.dnp3.wire.aggressive import Prover, add_mac, is_aggressive, split_mac
 from drivers.dnp3.wire.authentication import AuthErrorCode, AuthErrorMessage, Challenge, Mac, Statistic
 from drivers.dnp3.wire.describe import describe_fragment
 from drivers.dnp3.wire.events import Event, Failed, Received, ResponseComplete, Sent
 from drivers.dnp3.wire.fragment import Fragment
-from drivers.dnp3.wire.key_master import KEYS_S
-from drivers.dnp3.wire.secure_master import SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.aggressive import Prover, add_mac, is_aggressive, split_mac
+from drivers.dnp3.wire.secure.key_master import KEYS_S
+from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.terms import Broadcast, Function
 from tests.drivers.dnp3.pair import LATCH, USER, Pair, only, outstation
 

@@ -30,13 +30,13 @@ from drivers.dnp3.wire.controls import with_statuses
 from drivers.dnp3.wire.describe import describe_fragment
 from drivers.dnp3.wire.events import Failed, RequestReceived, ResponseComplete, Sent, Unauthenticated
 from drivers.dnp3.wire.fragment import Fragment
-from drivers.dnp3.wire.key_master import KEYS_S, KEYS_USES, RETRY_S
 from drivers.dnp3.wire.master import MasterSession, Request
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
-from drivers.dnp3.wire.secure_master import CHALLENGE_S, SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
-from drivers.dnp3.wire.security_settings import SecuritySettings
+from drivers.dnp3.wire.secure.key_master import KEYS_S, KEYS_USES, RETRY_S
+from drivers.dnp3.wire.secure.secure_master import CHALLENGE_S, SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Broadcast, Function, Status
 from drivers.dnp3.wire.update_keys import Credential
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError

@@ -12,7 +12,7 @@ from gateway.features.demo.ports import free_port
 from tests.drivers.browse_rig import browsing, by_label, page_when, running_driver, site_of
 from tests.drivers.can.rig import until
 from tests.drivers.dnp3.pump import opendnp3
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 CONFIRM, READ = 0, 1  # function codes

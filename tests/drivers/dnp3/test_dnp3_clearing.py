@@ -16,7 +16,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.pipeline.delivery.server_event_log import FILE
 from tests.drivers.dnp3.outstation_rig import frame, run_with_server
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 COUNTERS = """\
 expose:

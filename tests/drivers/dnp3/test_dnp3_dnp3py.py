@@ -23,7 +23,7 @@ from drivers.dnp3.wire.terms import Function, Indications, Operation, Status
 from gateway.features.demo.ports import free_port
 from tests.drivers.dnp3.plant import Plant, point_event
 from tests.drivers.dnp3.pump import OneShotClient, Pump, connect, running
-from tests.peers import LOOPBACK, require
+from tests.support.peers import LOOPBACK, require
 
 MASTER, OUTSTATION = 1, 10
 

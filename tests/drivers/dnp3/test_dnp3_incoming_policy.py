@@ -10,19 +10,19 @@ from pathlib import Path
 import pytest
 
 from drivers.dnp3.assemble import make_driver
-from gateway.aio import incoming
 from gateway.aio.clock import SystemClock
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.server import incoming
 from gateway.aio.tls import TlsFiles, client_context
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.features.demo.ports import free_port
-from gateway.runtime.link_components import link_component
-from tests.certificates import Authority
-from tests.client.recording_sink import RecordingSink
-from tests.declared_limits import reaches
+from gateway.runtime.connections.link_components import link_component
 from tests.drivers.dnp3.remote_end import compile_parts
 from tests.drivers.dnp3.wiring_rig import SITE, Station
-from tests.peers import LOOPBACK
-from tests.timeouts import scaled_timeout
+from tests.kit.recording_sink import RecordingSink
+from tests.support.certificates import Authority
+from tests.support.declared_limits import reaches
+from tests.support.peers import LOOPBACK
+from tests.support.timeouts import scaled_timeout
 
 
 async def until(condition: Callable[[], object]) -> None:
@@ -76,7 +76,7 @@ def test_unknown_peer_is_evicted_but_outstation_is_not(monkeypatch: pytest.Monke
     asyncio.run(run())
 
 
-@reaches("gateway.aio.incoming.WAITING_MAX")
+@reaches("gateway.aio.server.incoming.WAITING_MAX")
 def test_stalled_tls_handshakes_are_evicted_and_reported(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "site")
     (cert, key), (own_cert, own_key) = authority.issue("gateway"), authority.issue("rtu")

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.dnp3.point_address import FAMILY_OF
-from drivers.dnp3.reading import read_values
+from drivers.dnp3.polling.reading import read_values
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.layouts import BITS, LAYOUTS
 from drivers.dnp3.wire.objects import ObjectsError

@@ -26,8 +26,8 @@ from drivers.dnp3.wire.terms import Function, Indications, Operation, Status, Tr
 from gateway.features.demo.ports import free_port
 from tests.drivers.dnp3.plant import Plant, point_event
 from tests.drivers.dnp3.pump import OneShotClient, Peer, Pump, connect, opendnp3, running
-from tests.peers import LOOPBACK, require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import LOOPBACK, require
+from tests.support.timeouts import scaled_timeout
 
 POINTS, EVENTS_MAX, MASTER, OUTSTATION = 5, 40, 1, 10  # as in opendnp3_peer, which is never imported
 WHEN_MS = 1_772_600_767_890

@@ -36,14 +36,14 @@ from drivers.dnp3.wire.link_layer import LinkSettings
 from drivers.dnp3.wire.master import Acknowledgement, MasterSession, MasterSettings, Request
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
-from drivers.dnp3.wire.response_challenge import ResponseKind
-from drivers.dnp3.wire.secure_master import SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
-from drivers.dnp3.wire.security_settings import SecuritySettings
+from drivers.dnp3.wire.secure.response_challenge import ResponseKind
+from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Function, Indications, Operation, Status
 from drivers.dnp3.wire.update_keys import Authority, Credential
 from tests.drivers.dnp3.plant import Plant, point_event
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.simulation
 

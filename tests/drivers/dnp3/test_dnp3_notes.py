@@ -14,7 +14,7 @@ from drivers.dnp3.wire.terms import Function, Indications, Operation, Status, Tr
 from gateway.core.command import Outcome
 from tests.drivers.dnp3.outstation_rig import frame
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 EXPOSED = """\
 expose:

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from gateway.cli.main import cli
 from gateway.features.demo.ports import free_port
 from tests.drivers.dnp3.pump import Peer, connect, opendnp3
-from tests.peers import require
+from tests.support.peers import require
 
 
 @pytest.mark.parametrize(

@@ -14,11 +14,11 @@ import pytest
 
 from drivers.dnp3.assemble import make_driver
 from gateway.core.command import Command, Outcome
-from tests.client.simulate.simulator import simulator
 from tests.drivers.dnp3.master_rig import NotifyingSink, SynchronisedClock
 from tests.drivers.dnp3.remote_end import compile_parts
-from tests.peers import LOOPBACK, require
-from tests.timeouts import scaled_timeout
+from tests.kit.simulate.simulator import simulator
+from tests.support.peers import LOOPBACK, require
+from tests.support.timeouts import scaled_timeout
 
 if TYPE_CHECKING:
     from py1815.master import Outstation

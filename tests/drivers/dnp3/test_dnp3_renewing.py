@@ -12,8 +12,8 @@ from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.keys import KeyFileError, UserKey, read_authorities, read_keys, write_keys
 from drivers.dnp3.wire.controls import crob
 from drivers.dnp3.wire.events import Event, KeysChanged
-from drivers.dnp3.wire.secure_master import SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.terms import Operation, Status
 from drivers.dnp3.wire.update_keys import Authority, Credential
 from gateway.config.load import ConfigErrors
@@ -22,7 +22,7 @@ from gateway.core.errors import ConfigError
 from tests.drivers.dnp3.outstation_rig import POINTS, compile_config
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, Rig, compile_parts, run_driver
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 KEY = bytes(range(16))
 ALICE = Credential((KEY,), b"Alice")

@@ -7,14 +7,14 @@ import pytest
 from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import requests
-from drivers.dnp3.wire.aggressive import Prover, add_mac
 from drivers.dnp3.wire.authentication import Cipher, Mac, Reply, only_object
 from drivers.dnp3.wire.event_buffer import EventBuffer
 from drivers.dnp3.wire.events import Confirmed, Failed, IndicationsChanged, Received, ResponseComplete
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
-from drivers.dnp3.wire.response_challenge import ResponseKind
-from drivers.dnp3.wire.secure_master import SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.aggressive import Prover, add_mac
+from drivers.dnp3.wire.secure.response_challenge import ResponseKind
+from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.terms import Function
 from drivers.dnp3.wire.update_keys import Credential
 from tests.drivers.dnp3.pair import KEY, LATCH, USER, Pair, S, only

@@ -10,15 +10,15 @@ from drivers.dnp3.wire.controls import crob
 from drivers.dnp3.wire.events import Event
 from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.outstation import OutstationSession
-from drivers.dnp3.wire.response_challenge import ResponseKind
-from drivers.dnp3.wire.secure_master import SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
-from drivers.dnp3.wire.security_settings import SecuritySettings
+from drivers.dnp3.wire.secure.response_challenge import ResponseKind
+from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Function, Operation
 from tests.drivers.dnp3.outstation_rig import ALICE, AUTHORITY, can_control
 from tests.drivers.dnp3.pair import Pair
 from tests.drivers.dnp3.plant import Plant
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 
 class Meddled(Pair):

@@ -15,10 +15,10 @@ from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import crob
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import decode, encode_one
-from drivers.dnp3.wire.response_challenge import ResponseKind
-from drivers.dnp3.wire.secure_master import SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
-from drivers.dnp3.wire.security_settings import SecuritySettings
+from drivers.dnp3.wire.secure.response_challenge import ResponseKind
+from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Function, Operation, Qualifier
 from tests.drivers.dnp3.outstation_rig import ALICE, AUTHORITY, dissect
 from tests.drivers.dnp3.pair import Pair

@@ -12,7 +12,7 @@ import pytest
 from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.keys import KeyFileError, read_keys
 from drivers.dnp3.wire.authentication import Statistic
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.update_keys import Credential
 from gateway.core.command import Outcome
 from gateway.core.errors import ConfigError

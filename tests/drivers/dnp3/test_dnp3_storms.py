@@ -33,10 +33,10 @@ from tests.disk.small import SmallDisk
 from tests.drivers.dnp3.plant import ONLINE, point_event
 from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, compile_parts
 from tests.drivers.iec104.plant import Disk, PlantClock
-from tests.seeds import seeds
 from tests.simulation.gateway.threads import LoopEnvironment
+from tests.support.seeds import seeds
+from tests.support.virtual_time import now_ns, run
 from tests.system.process import dump_journal
-from tests.virtual_time import now_ns, run
 
 pytestmark = pytest.mark.simulation
 

@@ -13,7 +13,7 @@ from gateway.core.command import Outcome
 from gateway.core.quality import describe
 from tests.drivers.dnp3.master_rig import SITE, batches_from
 from tests.drivers.dnp3.remote_end import Rig, run_driver
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 
 def test_a_link_is_up_only_once_an_outstation_sends_values() -> None:

@@ -14,11 +14,11 @@ from drivers.dnp3.wire.authentication import AuthErrorCode, KeyState, Statistic
 from drivers.dnp3.wire.events import Event, Unauthenticated
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import Objects, encode_one
-from drivers.dnp3.wire.secure_master import SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.update_key_change import UpdateKeyChange
+from drivers.dnp3.wire.secure.update_key_receiver import UpdateKeyReceiver
 from drivers.dnp3.wire.terms import Function
-from drivers.dnp3.wire.update_key_change import UpdateKeyChange
-from drivers.dnp3.wire.update_key_receiver import UpdateKeyReceiver
 from drivers.dnp3.wire.update_keys import (
     Authority,
     Confirmation,

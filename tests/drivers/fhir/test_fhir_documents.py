@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from drivers.fhir.documents import KIND
-from gateway.config.documents import load_document_map
-from gateway.core.document import ABSENT, Document
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import ABSENT, Document
 from gateway.pipeline.plan.documents import as_bytes, document_translator
 from tests.drivers.fhir.validation.map_rig import faults
 

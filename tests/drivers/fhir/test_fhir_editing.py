@@ -15,7 +15,7 @@ from drivers.fhir.xml.reading import read_xml
 from drivers.fhir.xml.writing import write_xml
 from gateway.pipeline.edit.steps import InvalidEditError
 from gateway.pipeline.translate.json_editing import paths
-from tests.edit_steps import apply_steps
+from tests.support.edit_steps import apply_steps
 
 EXAMPLES = Path(__file__).resolve().parents[4] / "shared" / "medical" / "fhir" / "examples"
 EXTRAS = {"extension": [{"url": "http://x.example", "valueString": "SECRET"}]}

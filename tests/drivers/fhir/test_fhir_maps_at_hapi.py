@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from drivers.hl7.wire.batches import split
-from gateway.config.documents import DocumentMap, load_document_map
-from gateway.core.document import BinaryKind, Document
-from gateway.core.patients import Patient
+from gateway.config.mapfiles.documents import DocumentMap, load_document_map
+from gateway.core.documents.document import BinaryKind, Document
+from gateway.core.documents.patients import Patient
 from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import as_bytes, document_translator
 from tests.drivers.fhir.hapi_peer.engine import missing, validate_files

@@ -21,8 +21,8 @@ from gateway.core.validation import Finding
 from tests.drivers.fhir import verdict_cases
 from tests.drivers.fhir.unpacked import unpack
 from tests.drivers.fhir.verdict_cases import US_CORE
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 Clauses = Mapping[str, str]
 

@@ -22,9 +22,9 @@ from drivers.fhir.server.queries import read_query
 from drivers.fhir.server.store import ResourceStore
 from drivers.fhir.studies import OTHER_PATIENT
 from drivers.fhir.validation import validate
-from gateway.config.documents import load_document_map
-from gateway.core.document import Document
+from gateway.config.mapfiles.documents import load_document_map
 from gateway.core.document_transport import ConfirmationFollows, DocumentDestination
+from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError
 from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import document_translator

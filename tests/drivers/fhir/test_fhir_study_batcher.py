@@ -11,7 +11,7 @@ import pytest
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 PATIENT = {"resourceType": "Patient", "identifier": [{"system": "urn:mrn", "value": "4711"}]}
 

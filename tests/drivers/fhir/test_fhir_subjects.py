@@ -7,7 +7,7 @@ import json
 import pytest
 
 from drivers.fhir.documents import KIND
-from gateway.core.document_subjects import SubjectType
+from gateway.core.documents.document_subjects import SubjectType
 
 PATIENT = {
     "resourceType": "Patient", "id": "p1", "identifier": [{"system": "urn:oid:1.9", "value": "5020"}],

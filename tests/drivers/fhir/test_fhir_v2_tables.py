@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from gateway.config.documents import load_document_map
+from gateway.config.mapfiles.documents import load_document_map
 from tests.drivers.fhir.v2_tables import (
     PUBLISHED,
     Row,

@@ -10,7 +10,7 @@ import msgspec
 from drivers.fhir.rest.outgoing_validation import OutgoingValidator
 from drivers.fhir.server.local_destination import LocalStoreDestination
 from drivers.fhir.server.store import ResourceStore
-from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from tests.drivers.fhir.rest.fhir_servers import observation, outgoing
 from tests.drivers.fhir.server.stored_resources import search_resources
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from drivers.folder.config import FolderSource as FolderSourceModel
 from drivers.folder.source import FolderSource
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 class Intake:

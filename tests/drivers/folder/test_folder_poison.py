@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from drivers.folder import source as source_module
-from tests.declared_limits import reaches
 from tests.drivers.folder.source_rig import Intake, run_until, write
+from tests.support.declared_limits import reaches
 
 
 @pytest.fixture(autouse=True)

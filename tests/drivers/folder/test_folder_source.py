@@ -13,7 +13,7 @@ from drivers.folder import source as source_module
 from drivers.folder.source import FolderSource
 from gateway.core.errors import StorageFull
 from tests.drivers.folder.source_rig import Intake, run_until, write
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 @pytest.fixture(autouse=True)

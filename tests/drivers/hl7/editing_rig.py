@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from drivers.hl7.documents import KIND
-from tests.edit_steps import apply_steps
+from tests.support.edit_steps import apply_steps
 
 HEADER = "MSH|^~\\&|HIS|WARD|OLD^1.2.3^ISO||20260131080000||ORU^R01|1|P|2.5.1"
 

@@ -14,7 +14,7 @@ from drivers.hl7.wire.acks import make_ack
 from drivers.hl7.wire.header import read_header
 from gateway.core.errors import StorageError
 from tests.aio.memory import until
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 UTF_8 = "application/hl7-v2; charset=utf-8"
 

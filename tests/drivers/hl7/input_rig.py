@@ -13,7 +13,7 @@ from typing import Any
 from drivers.hl7.inbound import InboundConnection
 from drivers.hl7.receiver import Hl7Receiver
 from drivers.hl7.wire.mllp import frame_message
-from gateway.aio.pump import Pump, Traffic
+from gateway.aio.transport.pump import Pump, Traffic
 from tests.aio.memory import Wire
 from tests.drivers.hl7.receivers import message
 

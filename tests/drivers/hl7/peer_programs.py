@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.peers import require
+from tests.support.peers import require
 
 PEER = Path(__file__).parent / "peer"
 IN_NODE = {"medplum", "medplum-enhanced", "node-hl7"}

@@ -8,9 +8,9 @@ import pytest
 
 from gateway.core.document_transport import HoldQueue
 from gateway.core.errors import LinkError
-from tests.dead_port import dead_port
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
-from tests.virtual_time import run_with_real_waits
+from tests.support.dead_port import dead_port
+from tests.support.virtual_time import run_with_real_waits
 
 
 async def accepts(caller: Caller, data: bytes) -> None:

@@ -10,10 +10,10 @@ import pytest
 from drivers.hl7.documents import KIND
 from drivers.hl7.editing import draft, escapes, tree
 from drivers.hl7.wire.message import SEGMENTS_MAX
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 from gateway.pipeline.edit.steps import InvalidEditError
-from tests.declared_limits import reaches
 from tests.drivers.hl7.editing_rig import HEADER, edit, message
+from tests.support.declared_limits import reaches
 
 PID = "PID|1||007^^^A&1.2&ISO^MR~0815^^^B^PI||ROE^ANN"
 TABLE = {"007": "7&7", "K": "POT"}

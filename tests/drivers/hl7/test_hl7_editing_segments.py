@@ -9,10 +9,10 @@ import pytest
 
 from drivers.hl7.documents import KIND
 from gateway.config.document_edits import EditStep
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 from gateway.pipeline.edit.steps import InvalidEditError, compile_edit
-from tests.declared_limits import reaches
 from tests.drivers.hl7.editing_rig import HEADER, edit, message
+from tests.support.declared_limits import reaches
 
 SPLIT = {"split": "order"}
 JOIN = {"each": "OBX", "join": {"field": ".5", "with": "/"}}

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from drivers.hl7.documents import KIND
-from gateway.config.documents import load_document_map
-from gateway.core.document import Document
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import Document
 from gateway.pipeline.plan.documents import document_translator
 from tests.pipeline.maps.shipped import MAPS
 

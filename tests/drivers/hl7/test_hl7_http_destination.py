@@ -16,10 +16,10 @@ from drivers.hl7.destination import Hl7Destination
 from drivers.hl7.tools.commands import probe
 from gateway.core.document_transport import ConfirmationFollows, HoldQueue
 from gateway.core.errors import LinkError
-from tests.certificates import Authority
-from tests.dead_port import dead_port
 from tests.drivers.hl7.http_rig import ack, running_server, running_source
 from tests.drivers.hl7.receivers import message, outgoing
+from tests.support.certificates import Authority
+from tests.support.dead_port import dead_port
 
 
 def destination(url: str, **keys: object) -> contextlib.closing[Hl7Destination]:

@@ -13,10 +13,10 @@ import pytest
 from drivers.hl7 import receiver
 from drivers.hl7.over_http import source as http_source
 from tests.aio.memory import until
-from tests.certificates import Authority
 from tests.drivers.hl7.http_rig import Message, Source, read_message, request, running_source
 from tests.drivers.hl7.receivers import message
-from tests.peers import require
+from tests.support.certificates import Authority
+from tests.support.peers import require
 
 
 def post(body: bytes, *fields: str, keys: dict | None = None, **options: str) -> tuple[Message, Source]:

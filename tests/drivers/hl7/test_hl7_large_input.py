@@ -21,12 +21,12 @@ from drivers.hl7.wire import batches, blocks
 from drivers.hl7.wire import message as wire
 from drivers.hl7.wire.header import HEADER_BYTES_MAX, read_header
 from drivers.hl7.wire.mllp import MllpSession, frame_message
-from gateway.aio import pacing
-from gateway.core.document import DocumentTooLargeError
-from tests.declared_limits import reaches
+from gateway.aio.tasks import pacing
+from gateway.core.documents.document import DocumentTooLargeError
 from tests.drivers.hl7.input_rig import Line, Store, large, until
 from tests.drivers.hl7.receivers import message
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 PIECES = [
     b"MSH|",

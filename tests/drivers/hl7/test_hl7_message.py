@@ -20,7 +20,7 @@ from drivers.hl7.wire.message import (
     unescape,
     with_character_set,
 )
-from gateway.core.document import ABSENT
+from gateway.core.documents.document import ABSENT
 
 # NIST sample message for laboratory results, ORU_R01_2.5.1_SampleTestCase3: MSH, PID and the end of OBR
 NIST = (

@@ -11,7 +11,7 @@ from drivers.hl7.receiver import Hl7Receiver
 from gateway.core.errors import StorageError
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import message
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 Then = Callable[[StorageError | None], None]
 

@@ -10,8 +10,8 @@ import pytest
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import run_with_real_waits
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import run_with_real_waits
 
 
 @pytest.fixture(autouse=True)

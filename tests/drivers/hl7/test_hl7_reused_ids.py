@@ -11,7 +11,7 @@ from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 ORDER = message(1, accept="AL", application="AL")
 AA = b"MSH|^~\\&|LAB||GW||20260101||ACK|X1|P|2.5\rMSA|AA|C1\r"

@@ -10,10 +10,10 @@ import pytest
 
 from drivers.hl7.config import Hl7Source
 from drivers.hl7.receiver import Hl7Receiver
-from gateway.aio.read_ahead import ReadAheadBudget
-from tests.declared_limits import reaches
+from gateway.aio.server.read_ahead import ReadAheadBudget
 from tests.drivers.hl7.input_rig import Line, Store, large, until
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 MIB = 1 << 20
 

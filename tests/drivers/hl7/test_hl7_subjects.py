@@ -6,8 +6,8 @@ import pytest
 
 from drivers.hl7.documents import KIND
 from drivers.hl7.identifiers import PATIENT_NUMBERS_MAX
-from gateway.core.clinical_identity import Identifier
-from tests.declared_limits import reaches
+from gateway.core.documents.clinical_identity import Identifier
+from tests.support.declared_limits import reaches
 
 
 def subjects(type_, segments):

@@ -14,10 +14,10 @@ from gateway.aio.tls import verifying_context
 from gateway.core.errors import LinkError
 from gateway.features.demo.ports import free_port
 from tests.aio.memory import until
-from tests.certificates import Authority
 from tests.drivers.hl7.input_rig import Intake
 from tests.drivers.hl7.receivers import destination, message, outgoing
-from tests.peers import require
+from tests.support.certificates import Authority
+from tests.support.peers import require
 
 
 def keys(authority: Authority, name: str) -> dict[str, str]:

@@ -16,7 +16,7 @@ from drivers.hl7.wire.batches import split
 from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.message import parse, prepare_for_sending
-from gateway.core.document import ABSENT
+from gateway.core.documents.document import ABSENT
 from tests.drivers.hl7.input_rig import FOLDER, read_index
 
 pytestmark = [

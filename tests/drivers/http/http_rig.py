@@ -8,8 +8,8 @@ from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.conformance.virtual import disable_nagle
+from tests.support.virtual_time import Outside, run
 from tests.torture.plant_surroundings import VirtualClock
-from tests.virtual_time import Outside, run
 
 TOKEN = "0123456789abcdef+/="
 WEBHOOK = {"listen": "127.0.0.1:0", "token_file": "token"}

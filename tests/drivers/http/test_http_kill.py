@@ -6,9 +6,9 @@ from contextlib import closing
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.http.http_rig import TOKEN, configuration
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway, dump_journal, no_tracebacks
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 
 def test_acknowledged_values_are_on_disk_after_a_kill(tmp_path):

@@ -11,10 +11,10 @@ from driver_conformance import listen
 from gateway.aio.http.client_session import ClientSession
 from gateway.core import quality as q
 from gateway.core.errors import ConfigError
+from gateway.pipeline.plan.advice.security_warnings import security_warnings
 from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.security_warnings import security_warnings
-from tests.declared_limits import reaches
 from tests.drivers.http.http_rig import TOKEN, WEBHOOK, in_virtual_time, load_site, reasons, running
+from tests.support.declared_limits import reaches
 
 LOST, MISSING = (None, q.BAD | q.COMM_LOST), (None, q.BAD | q.NO_SUCH_ADDRESS)
 TAGS = {"tags": {"v": {"at": "v"}}}

@@ -24,9 +24,9 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.api.connections import connection_rig
 from tests.api.connections.connection_rig import assert_result
-from tests.certificates import Authority
 from tests.drivers import browse_rig
 from tests.drivers.http.http_rig import TOKEN, WEBHOOK, in_virtual_time, load_site, running
+from tests.support.certificates import Authority
 
 STATUS = {"name": "roof", "sensors": [{"speed": 4.5}], "pm2.5": "12", "on": True}
 FIELDS = {"name": "roof", "sensors[0].speed": 4.5, '["pm2.5"]': 12, "on": True}

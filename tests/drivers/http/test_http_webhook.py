@@ -8,14 +8,14 @@ from urllib.parse import quote
 import pytest
 
 from gateway.aio.tls import verifying_context
-from gateway.client.messages import selection
 from gateway.core import quality as q
+from gateway.kit.messages import selection
 from gateway.pipeline.flow.receipts import COMMITTED
 from gateway.pipeline.plan.compiled import compile_site
-from tests.certificates import Authority
-from tests.declared_limits import reaches
 from tests.drivers.http.http_rig import TOKEN, WEBHOOK, in_virtual_time, load_site, reasons, running
 from tests.drivers.http.webhook_sender import BEARER, connected, read_response, request, send
+from tests.support.certificates import Authority
+from tests.support.declared_limits import reaches
 
 TANK = {"tank": {"tags": {"level": {"at": "level", "deadband": 0.1}, "flow": {"at": "flow"}}}}
 
@@ -105,7 +105,7 @@ def test_a_silent_sender_is_stale_after_an_hour(tmp_path):
 
 @reaches(
     "drivers.http.models.MESSAGE_BYTES_MAX",
-    "gateway.client.messages.selection.RECORDS_MAX",
+    "gateway.kit.messages.selection.RECORDS_MAX",
     "drivers.http.server_connection.HEADER_BYTES_MAX",
 )
 def test_bad_requests_store_nothing_and_do_not_block_the_next(tmp_path):

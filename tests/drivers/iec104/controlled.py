@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from drivers.iec104.server import Iec104Server
+from drivers.iec104.serving.server import Iec104Server
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import command, counter_interrogation
 from drivers.iec104.wire.events import Event, Lost, Received
@@ -22,10 +22,10 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.errors import RemoteProtocolError
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import Wire, until
-from tests.running import server_of
 from tests.runtime.virtual_site import VirtualSite
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import now_ns
+from tests.support.running import server_of
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import now_ns
 
 STATION: Final = 47
 TAGS: Final = """\

@@ -13,8 +13,8 @@ from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import Cause, TypeId
 from drivers.iec104.wire.timetag import Cp24Time2a, Cp56Time2a, encode_cp56
 from tests.drivers.iec104.octets import codes, encode_cp24
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 CODEC = Codec()
 CP56 = Cp56Time2a(59_999, 59, 23, 31, 12, 26, 4, invalid=True, substituted=True, summer=True)

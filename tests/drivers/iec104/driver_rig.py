@@ -12,7 +12,7 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from tests.aio.memory import until
 from tests.drivers.iec104.controlled import EXPOSED, ControlledSite, Master
 from tests.drivers.iec104.plant import Rig, Station
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 SITE = """
 links: {line: {driver: iec104, host: 10.0.0.5%s}}

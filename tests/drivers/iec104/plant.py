@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from drivers.iec104.assemble import LinkParts, compile_link, make_driver
-from drivers.iec104.driver import Iec104Driver
+from drivers.iec104.polling.driver import Iec104Driver
 from drivers.iec104.wire.asdu import Asdu, confirmation
 from drivers.iec104.wire.events import Event, Lost, Received
 from drivers.iec104.wire.session import Role, Session
@@ -24,9 +24,9 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Value
 from tests.aio.memory import LoopClock, Network, Wire
-from tests.client.recording_sink import FakeReceipt, RecordingSink
 from tests.config.kinds import kinds
-from tests.virtual_time import now_ns, run
+from tests.kit.recording_sink import FakeReceipt, RecordingSink
+from tests.support.virtual_time import now_ns, run
 
 S = 1_000_000_000
 MS = 1_000_000

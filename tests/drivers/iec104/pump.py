@@ -15,7 +15,7 @@ from typing import Any
 
 from drivers.iec104.wire.events import Event
 from drivers.iec104.wire.session import Session
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 PEER = Path(__file__).parent / "c104_peer.py"
 PATIENCE_S = 15.0

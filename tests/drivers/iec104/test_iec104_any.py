@@ -17,7 +17,7 @@ from drivers.iec104.wire.session import State
 from gateway.core.command import Outcome
 from tests.aio.memory import Network, Wire
 from tests.drivers.iec104.plant import PlantClock, RecordingSink, command, compile_parts
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 TYPES = st.sampled_from([*LAYOUTS, 125, 0, 200])
 

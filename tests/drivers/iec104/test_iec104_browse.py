@@ -9,7 +9,7 @@ import pytest
 from gateway.features.demo.ports import free_port
 from tests.drivers.browse_rig import browsing, by_label, page_when, read_as_tags, running_driver, site_of
 from tests.drivers.iec104.pump import c104
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 STATION = {"common_address": 47}

@@ -16,7 +16,7 @@ from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from tests.drivers.iec104.controlled import EXPOSED, STATION, ControlledSite, Master
 from tests.drivers.iec104.dissector import clean, dissect
 from tests.drivers.iec104.driver_rig import CON, TERM, run_with_server, spontaneous
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 POINT = "{{d1/level: {{at: {}, type: float}}}}"
 MANY = "".join(

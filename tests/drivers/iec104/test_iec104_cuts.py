@@ -17,9 +17,9 @@ from drivers.iec104.wire.terms import Cause
 from gateway.pipeline.plan.subscriptions import consumer_name
 from tests.aio.memory import until
 from tests.drivers.iec104.controlled import ControlledSite, Master
-from tests.seeds import seeds
+from tests.support.seeds import seeds
+from tests.support.virtual_time import run
 from tests.system.process import dump_journal
-from tests.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

@@ -11,7 +11,7 @@ from tests.aio.memory import Wire
 from tests.drivers.iec104 import command_rig as commands
 from tests.drivers.iec104.driver_rig import site, voltage, wait_until_started, with_values
 from tests.drivers.iec104.plant import Rig, Station, driven
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 
 def state(rig: Rig) -> str:

@@ -9,7 +9,7 @@ import pytest
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.terms import Cause, TypeId
-from gateway.core.duty import Duty, OutputGate
+from gateway.core.pair.duty import Duty, OutputGate
 from tests.drivers.iec104.driver_rig import site, wait_until_started, with_values
 from tests.drivers.iec104.plant import driven
 

@@ -22,8 +22,8 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from drivers.iec104.wire.timetag import cp56_of_civil_ms, decode_cp56, encode_cp56
 from gateway.features.demo.ports import free_port
 from tests.drivers.iec104.pump import PATIENCE_S, Pump, c104
-from tests.peers import LOOPBACK, require
-from tests.timeouts import scaled_timeout, slowness
+from tests.support.peers import LOOPBACK, require
+from tests.support.timeouts import scaled_timeout, slowness
 
 T = TypeId
 STATION = 47

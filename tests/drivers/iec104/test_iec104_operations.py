@@ -12,15 +12,15 @@ from msgspec.structs import replace
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.terms import TypeId
 from gateway.cli.main import cli
-from gateway.client.simulate.simulated_server import SimulatedValues
 from gateway.core.alarms import Alarms
 from gateway.core.command import Action, Operation, Outcome
 from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.kit.simulate.simulated_server import SimulatedValues
 from tests.drivers.iec104.command_rig import station_factory, wait_until_started
 from tests.drivers.iec104.controlled import ControlledSite, Master
 from tests.drivers.iec104.driver_rig import CON, TERM, run_with_server
 from tests.drivers.iec104.plant import PlantClock, Rig, command, compile_parts, driven
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 STATION = """
 links: {line: {driver: iec104, host: 127.0.0.1}}

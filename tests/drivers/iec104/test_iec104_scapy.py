@@ -18,8 +18,8 @@ from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import TypeId
 from drivers.iec104.wire.timetag import decode_cp24, decode_cp56
 from tests.drivers.iec104.dissector import CODEC, HEAD_ONLY, sample_asdu
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 READER = Path(__file__).parent / "scapy_reader.py"
 QDP = ("iv", "nt", "sb", "bl", "ei")  # from bit 7 downwards, as in a single event

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.client.simulate.simulator import COMMAND, gateway, simulator
-from tests.peers import require
-from tests.system.control_centre import ControlCentre
+from tests.kit.simulate.simulator import COMMAND, gateway, simulator
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
+from tests.system.protocols.control_centre import ControlCentre
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 SITE = """
 version: 1

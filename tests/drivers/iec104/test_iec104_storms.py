@@ -22,9 +22,9 @@ from drivers.iec104.wire.events import Confirmed, Event, Started, Stopping
 from drivers.iec104.wire.session import State
 from drivers.iec104.wire.terms import Cause, TypeId
 from tests.drivers.iec104.plant import Disk, Peer, PlantClock, Station, compile_parts
-from tests.seeds import seeds
 from tests.simulation.gateway.threads import LoopEnvironment
-from tests.virtual_time import run
+from tests.support.seeds import seeds
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

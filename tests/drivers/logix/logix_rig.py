@@ -13,12 +13,12 @@ from drivers.logix.models import LogixLink, LogixTag
 from drivers.logix.scanning import Scan
 from drivers.logix.tools.server import Session
 from drivers.logix.transport import Monitor
-from gateway.aio.tcp import TcpOpener
+from gateway.aio.transport.tcp import TcpOpener
 from gateway.config.load import load
 from gateway.core.command import Command
 from gateway.core.quality import describe
 from gateway.pipeline.plan.kinds import kinds
-from tests.client.recording_sink import RecordingSink
+from tests.kit.recording_sink import RecordingSink
 
 
 class LoopClock:

@@ -11,7 +11,7 @@ from drivers.logix.wire.paths import parse_route
 from gateway.core import quality as q
 from gateway.core.errors import ConfigError
 from tests.drivers.logix.logix_rig import Cable, parts_of, running
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 DECLARED = {
     "Speed": "DINT", "Level": "REAL", "Run": "BOOL", "Word": "INT", "Flags": "BOOL[64]", "Text": "STRING",

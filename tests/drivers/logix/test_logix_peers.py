@@ -15,9 +15,9 @@ from drivers.logix.wire.paths import parse_route
 from drivers.logix.writing import write
 from gateway.features.demo.ports import free_port
 from tests.drivers.logix.logix_rig import Cable, connected, link_of, reader, variable
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.virtual_time import run
 from tests.system.waiting import until
-from tests.virtual_time import run
 
 pytestmark = pytest.mark.interop
 

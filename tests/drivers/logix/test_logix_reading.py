@@ -10,9 +10,9 @@ from drivers.logix import client as client_module
 from drivers.logix.browse import TagTree
 from drivers.logix.tools.controller import Controller
 from drivers.logix.wire import messages
-from tests.declared_limits import reaches
 from tests.drivers.logix.logix_rig import Cable, connected, reader
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 TYPES = {
     "Name20": 20,

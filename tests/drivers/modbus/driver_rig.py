@@ -8,8 +8,8 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from drivers.modbus.driver import ModbusDriver
 from drivers.modbus.field import ORDERS
+from drivers.modbus.polling.driver import ModbusDriver
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.tools.importing.table.importer import read
 from drivers.modbus.wire.pdu import Table
@@ -19,7 +19,7 @@ from gateway.core.batch import Batch
 from gateway.core.command import Command, CommandResult
 from gateway.core.point import Value
 from gateway.core.quality import describe
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 MAP = """
 links: {plc: {driver: modbus, host: 10.0.0.1, timeout: 200ms, attempts: 3, max_in_flight: %d}}

@@ -6,14 +6,14 @@ import asyncio
 import contextlib
 import functools
 
-from drivers.modbus.server import Client, Permission
+from drivers.modbus.serving.server import Client, Permission
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import LoopClock
 from tests.drivers.modbus.rig import Plc, frame
-from tests.running import server_of
-from tests.virtual_time import Outside, run
+from tests.support.running import server_of
+from tests.support.virtual_time import Outside, run
 
 WRITES = (5, 6, 15, 16, 22)
 HEAD = "version: 1\ngateway: {name: g}\nhttp: {listen: '127.0.0.1:0'}\nscan: {normal: 1h}\n"

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 LOOPBACK = b"127.0.0.1"
 ITEMS = 112  # size of each server table

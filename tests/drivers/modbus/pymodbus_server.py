@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 PATIENCE_S = 10.0
 LOOPBACK = "127.0.0.1"

@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from drivers.modbus.assemble import LinkParts, compile_link, make_driver
-from drivers.modbus.driver import ModbusDriver
+from drivers.modbus.polling.driver import ModbusDriver
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.core.command import Command, CommandResult
@@ -17,7 +17,7 @@ from gateway.core.point import Value
 from gateway.core.quality import describe
 from tests.aio.memory import LoopClock, Network, Wire
 from tests.config.kinds import kinds
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 S = 1_000_000_000
 MS = 1_000_000

@@ -11,14 +11,14 @@ from drivers.modbus.tools.simulator.faults import Faults, parse
 from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.tools.simulator.session import FaultySession
 from drivers.modbus.tools.simulator.units import Units, make_units
-from gateway.aio.deadline_timer import DeadlineTimer
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.config.load import load
 from gateway.config.site import DeviceSpec
 from gateway.core.errors import RemoteProtocolError
 from tests.aio.memory import LoopClock, Network, Wire
 from tests.config.kinds import kinds
 from tests.drivers.modbus.rig import Plc
-from tests.virtual_time import START_NS, now_ns
+from tests.support.virtual_time import START_NS, now_ns
 
 
 def devices_of(text: str) -> list[DeviceSpec]:

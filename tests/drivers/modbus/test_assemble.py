@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from drivers.modbus.assemble import make_driver
+from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.wire.pdu import Table
-from drivers.modbus.write_targets import WriteTargets
 from gateway.aio.clock import SystemClock
 from gateway.config.load import check, load
 from tests.config.kinds import kinds

@@ -11,19 +11,19 @@ from typing import Any
 import pytest
 
 from drivers.modbus.assemble_server import make_server
-from drivers.modbus.server import WRITES_MAX, Client, Permission
+from drivers.modbus.serving.server import WRITES_MAX, Client, Permission
 from drivers.modbus.wire import mbap
 from drivers.modbus.wire.line_server_session import LineServerSession
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import EvictionPolicy, Limits
+from gateway.aio.server.listener import EvictionPolicy, Limits
 from gateway.config.load import ConfigErrors, load
 from gateway.core.command import CommandResult, Outcome, PartResult, RefusalCause
 from gateway.core.point import Value
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import Compiled, compile_site
-from gateway.pipeline.plan.costs import server_lines
+from gateway.pipeline.plan.estimates.costs import server_lines
 from tests.config.kinds import kinds
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 SITE = """
 version: 1
@@ -213,7 +213,7 @@ def test_a_value_that_cannot_be_written_is_exception_3(tmp_path: Path) -> None:
     )
 
 
-@reaches("drivers.modbus.server.WRITES_MAX")
+@reaches("drivers.modbus.serving.server.WRITES_MAX")
 def test_write_with_too_many_points_is_rejected(tmp_path: Path) -> None:
     bits = "\n      ".join(f"d/b{n}: {{at: 'co:{n}', write: true}}" for n in range(WRITES_MAX + 1))
     service = FakeCommandService()

@@ -19,7 +19,7 @@ from drivers.modbus.tag import ModbusTag
 from drivers.modbus.transport import make_session
 from drivers.modbus.wire.pdu import Table
 from gateway.core.point import ValueType
-from gateway.core.scale import Scale
+from gateway.core.values.scale import Scale
 from tests.drivers.modbus.driver_rig import tag
 
 

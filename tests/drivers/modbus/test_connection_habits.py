@@ -16,7 +16,7 @@ from drivers.modbus.wire.client import Response
 from gateway.aio.endpoint import LinkState
 from tests.aio.memory import LoopClock
 from tests.drivers.modbus.rig import Plc, Request, Rig, S, driven, frame
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 LINK = "links: {plc: {driver: modbus, host: 10.0.0.1, timeout: 500ms%s}}\n"
 ONE = 'devices: {d: {link: plc, unit: 1, tags: {a: {at: "hr:0", type: uint16, write: {}}}}}\n'

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Collection
 import pytest
 
 from drivers.modbus.assemble import make_driver
-from drivers.modbus.driver import ModbusDriver
+from drivers.modbus.polling.driver import ModbusDriver
 from drivers.modbus.wire import rtu
 from drivers.modbus.wire.client import Counters as WireCounters
 from drivers.modbus.wire.line import Mode, Timing
@@ -22,7 +22,7 @@ from drivers.modbus.wire.rtu import FrameKinds, Framer
 from gateway.core.command import Command, Outcome
 from tests.aio.memory import LoopClock, Network, Wire
 from tests.drivers.modbus.rig import RecordingSink, compile_link_parts
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 S = 1_000_000_000
 TIMING = Timing.serial(Mode.RTU, baud=115_200, character_bits=11)

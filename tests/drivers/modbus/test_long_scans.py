@@ -7,7 +7,7 @@ from itertools import pairwise
 
 from gateway.core.batch import Part
 from tests.drivers.modbus.rig import Plc, driven
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 TAGS = ", ".join(f"t{n}: {{at: 'hr:{20 * n}', type: uint16}}" for n in range(10))
 

@@ -26,8 +26,8 @@ from tests.drivers.browse_rig import (
 )
 from tests.drivers.can.rig import until
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 

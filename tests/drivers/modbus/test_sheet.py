@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 from drivers.modbus.decode import compile_block
 from drivers.modbus.encode import encode
 from drivers.modbus.field import ORDERS, DataType, Family, Field, Half
-from drivers.modbus.pack import compile_pack
-from drivers.modbus.register_map import RegisterMap, Served, overlap
+from drivers.modbus.serving.pack import compile_pack
+from drivers.modbus.serving.register_map import RegisterMap, Served, overlap
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.core import quality as q
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.core.scale import Scale
+from gateway.core.values.scale import Scale
 
 HOLDING = Table.HOLDING_REGISTERS
 

@@ -18,11 +18,11 @@ from gateway.config.draft import flow
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, LinkError
 from gateway.pipeline.plan.kinds import kinds
-from tests.declared_limits import reaches
 from tests.drivers.modbus.rig import Plc, driven
 from tests.drivers.modbus.sunspec_devices import chain, inverter, model, reference_values, serve
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 from tests.system.waiting import ROOT
-from tests.virtual_time import run
 
 ALL = range(0xFFFF)
 CORPUS = ROOT.parent / "shared/corpora/sunspec"

@@ -9,22 +9,22 @@ from pathlib import Path
 import pytest
 
 from drivers.modbus.assemble import LinkParts, compile_link, make_driver
-from drivers.modbus.driver import ModbusDriver
+from drivers.modbus.polling.driver import ModbusDriver
 from drivers.modbus.wire import rtu
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import LinkState
-from gateway.aio.loop import loop_factory
+from gateway.aio.host.loop import loop_factory
 from gateway.config.load import ConfigErrors, load
 from gateway.config.site import Site
 from gateway.pipeline.plan.compiled import compile_site, fingerprint
-from gateway.pipeline.plan.costs import link_costs
+from gateway.pipeline.plan.estimates.costs import link_costs
 from tests.aio.memory import until
 from tests.aio.ports import Port
-from tests.certificates import Authority
 from tests.config.kinds import kinds
 from tests.drivers.modbus.driver_rig import Last, command
 from tests.drivers.modbus.rig import compile_link_parts
-from tests.timeouts import scaled_timeout
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 
 HEAD = "version: 1\ngateway: {name: g}\n"
 ONE = "\ndevices: {d: {link: plc, unit: %s, tags: {%s}}}\n"

@@ -17,7 +17,7 @@ from drivers.modbus.field import ORDERS, DataType, Family, Field, Half, Padding
 from drivers.modbus.scale import ScalePower
 from drivers.modbus.wire.pdu import Table
 from gateway.core.point import Value
-from gateway.core.scale import ScaleTable
+from gateway.core.values.scale import ScaleTable
 from tests.drivers.modbus.driver_rig import tag
 from tests.drivers.modbus.rig import compile_link_parts
 

@@ -17,7 +17,7 @@ from drivers.modbus.decode import compile_block
 from drivers.modbus.encode import encode, wire_mask
 from drivers.modbus.field import ABCD, ORDERS, DataType, Endian, Field, Order
 from gateway.core.point import Value, ValueType
-from gateway.core.scale import Scale
+from gateway.core.values.scale import Scale
 from tests.drivers.modbus.driver_rig import HOLDING, orders, swap_bytes
 
 JUDGE = {

@@ -16,7 +16,7 @@ from drivers.modbus.field import DataType, Endian, Field, Half, OutOfRangeRule
 from drivers.modbus.scale import ScalePower
 from drivers.modbus.wire.pdu import Table, pack_bits
 from gateway.core.point import Value
-from gateway.core.scale import Scale, ScaleTable
+from gateway.core.values.scale import Scale, ScaleTable
 from tests.drivers.modbus.driver_rig import HOLDING, orders, swap_bytes
 
 

@@ -7,13 +7,13 @@ import contextlib
 import json
 
 from gateway.aio.clock import SystemClock
-from gateway.client.mqtt.subscriber import Delivery
 from gateway.config.load import load
 from gateway.core.command import Command
 from gateway.core.quality import describe
+from gateway.kit.mqtt.subscriber import Delivery
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from tests.timeouts import Deadline
+from tests.support.timeouts import Deadline
 
 
 class Recorder:

@@ -2,12 +2,12 @@
 
 import asyncio
 
-from gateway.client.simulate.mqtt_broker import local_broker
 from gateway.features.demo.ports import free_port
+from gateway.kit.simulate.mqtt_broker import local_broker
 from tests.conformance.virtual import disable_nagle
 from tests.drivers.mqtt.mqtt_driver_rig import Rig
+from tests.support.virtual_time import Outside, run
 from tests.torture.plant_surroundings import VirtualClock
-from tests.virtual_time import Outside, run
 
 
 def run_connected(folder, devices, scenario):

@@ -13,13 +13,12 @@ import pytest
 from drivers.mqtt import observed_topics
 from drivers.mqtt.observed_topics import ObservedTopics, guess_content, payload_text
 from gateway.aio.clock import SystemClock
-from gateway.client.messages.payloads import PayloadError
-from gateway.client.mqtt.listen import listen
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.simulate.mqtt_broker import local_broker
 from gateway.core.errors import LinkError
 from gateway.core.quality import describe
-from tests.declared_limits import reaches
+from gateway.kit.messages.payloads import PayloadError
+from gateway.kit.mqtt.listen import listen
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.simulate.mqtt_broker import local_broker
 from tests.drivers.browse_rig import (
     browsing,
     by_label,
@@ -29,8 +28,9 @@ from tests.drivers.browse_rig import (
     running_driver,
     site_of,
 )
-from tests.peers import free_port, mosquitto
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.peers import free_port, mosquitto
+from tests.support.timeouts import scaled_timeout
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ import pytest
 
 from drivers.mqtt.availability import REMEMBERED_MAX_BYTES
 from gateway.core.errors import ConfigError
-from tests.declared_limits import reaches
 from tests.drivers.mqtt.mqtt_driver_rig import Rig, compile_link
+from tests.support.declared_limits import reaches
 
 TAGS = {"t": {"at": "t", "type": "int"}}
 ROOM = {"topic": "z/+", "availability": "./up", "tags": TAGS}

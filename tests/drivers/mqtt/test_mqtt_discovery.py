@@ -10,12 +10,12 @@ import pytest
 
 from drivers.mqtt.discovery import NO_DEVICE, Discovery
 from drivers.mqtt.wildcards import without_overlaps
-from gateway.client.mqtt.held_messages import HELD_MAX, HELD_MAX_BYTES, HeldMessages
-from gateway.client.mqtt.subscriber import Delivery
 from gateway.config.load import load
+from gateway.kit.mqtt.held_messages import HELD_MAX, HELD_MAX_BYTES, HeldMessages
+from gateway.kit.mqtt.subscriber import Delivery
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 CLOCK = SimpleNamespace(wall_ns=lambda: 100, monotonic_ns=time.monotonic_ns)
 TASMOTA = 'topic: "+", availability: "tele/{topic}/LWT", tags: {t: {at: t, topic: "tele/{topic}/SENSOR"}}'
@@ -94,7 +94,7 @@ def test_an_ignored_message_is_reported_unless_it_is_excluded(tmp_path, keys, to
     assert [topic in warning for warning in discovery.ignored.warnings()] == [True] * is_reported
 
 
-@reaches("gateway.config.device_patterns.DiscoveringDevice.max_devices")
+@reaches("gateway.config.resolve.device_patterns.DiscoveringDevice.max_devices")
 def test_devices_beyond_the_limit_are_ignored_and_reported(tmp_path):
     messages = [(f"a/{number}", b'{"t":1}') for number in (*range(205), 0)]
     discovery, found = discover(tmp_path, f"topic: a/+, {TAGS}", messages)
@@ -102,7 +102,7 @@ def test_devices_beyond_the_limit_are_ignored_and_reported(tmp_path):
     assert "room has reached max_devices: 200, so 'a/200'" in discovery.warnings[0]
 
 
-@reaches("gateway.client.mqtt.held_messages.HELD_MAX", "gateway.client.mqtt.held_messages.HELD_MAX_BYTES")
+@reaches("gateway.kit.mqtt.held_messages.HELD_MAX", "gateway.kit.mqtt.held_messages.HELD_MAX_BYTES")
 @pytest.mark.parametrize(("size", "fitting"), [(1, HELD_MAX), (HELD_MAX_BYTES // 4, 3)])
 def test_held_messages_are_limited(tmp_path, size, fitting):
     held = HeldMessages(tmp_path / "held", CLOCK)
@@ -139,7 +139,7 @@ def test_committed_messages_survive_a_write_that_is_cut_anywhere(tmp_path):
 
 
 def test_message_is_not_committed_while_it_cannot_be_written(tmp_path, monkeypatch):
-    monkeypatch.setattr("gateway.client.mqtt.held_messages._RETRY_S", 0.001)
+    monkeypatch.setattr("gateway.kit.mqtt.held_messages._RETRY_S", 0.001)
     (tmp_path / "folder").touch()
 
     async def main():

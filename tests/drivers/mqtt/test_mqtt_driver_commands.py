@@ -6,8 +6,8 @@ import pytest
 
 from drivers.mqtt.driver import COMMANDS_MAX
 from gateway.core.command import Outcome, RefusalCause
-from tests.declared_limits import reaches
 from tests.drivers.mqtt.mqtt_virtual_rig import run_connected
+from tests.support.declared_limits import reaches
 
 LAMP = {
     "topic": "lamp",

@@ -7,7 +7,7 @@ import pytest
 
 from gateway.core.command import Outcome
 from tests.drivers.mqtt.mqtt_driver_rig import Rig
-from tests.peers import mosquitto, require
+from tests.support.peers import mosquitto, require
 
 pytestmark = pytest.mark.interop
 

@@ -13,19 +13,19 @@ from drivers.mqtt import explain
 from drivers.mqtt.device import Device
 from drivers.mqtt.duplicates import REMEMBERED_MAX, Duplicates
 from drivers.mqtt.routing import Router, has_values
-from gateway.client.messages.payloads import PAYLOAD_BYTES_MAX
-from gateway.client.mqtt.subscriber import Delivery
 from gateway.config.load import load
 from gateway.core.batch import Cause
 from gateway.core.history import Page
 from gateway.core.point import Point, ValueType
 from gateway.core.quality import describe
 from gateway.core.samples import Sample
+from gateway.kit.messages.payloads import PAYLOAD_BYTES_MAX
+from gateway.kit.mqtt.subscriber import Delivery
 from gateway.pipeline.flow.receipts import COMMITTED
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from tests.declared_limits import ROOT, reaches
 from tests.pipeline.plan.site_errors import errors_in
+from tests.support.declared_limits import ROOT, reaches
 
 TOPIC, STATUS = "plant/north/pump-07", "gateway/north/status"
 T, S, MS = 1_700_000_000_123, 10**9, 10**6

@@ -18,16 +18,16 @@ from drivers.mqtt.tools.simulated_device import SimulatedDevice
 from drivers.mqtt.tools.simulated_site import SimulatedLink, _execute_line, simulate_site
 from gateway.aio.clock import SystemClock
 from gateway.cli.main import cli
-from gateway.client.mqtt.listen import listen
-from gateway.client.simulate.mqtt_broker import local_broker
-from gateway.client.simulate.site import SimulatedSite
 from gateway.config.load import load
 from gateway.core.errors import ConfigError
 from gateway.core.quality import GOOD
+from gateway.kit.mqtt.listen import listen
+from gateway.kit.simulate.mqtt_broker import local_broker
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.browse_rig import running_driver
-from tests.peers import free_port, mosquitto, require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import free_port, mosquitto, require
+from tests.support.timeouts import scaled_timeout
 
 MAPS = sorted(file.stem for file in (Path(__file__).parents[3] / "translation_maps/mqtt").glob("*.yaml"))
 

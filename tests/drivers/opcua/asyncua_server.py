@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from tests.peers import require
+from tests.support.peers import require
 
 
 class Machine:

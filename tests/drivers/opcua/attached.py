@@ -10,12 +10,12 @@ from typing import Any, Final
 
 from cryptography.hazmat.primitives import hashes
 
-from drivers.opcua.certificates import Identity
-from drivers.opcua.security_policies import NONE_URI
+from drivers.opcua.security.certificates import Identity
+from drivers.opcua.security.security_policies import NONE_URI
 from drivers.opcua.server import FOLDER, OpcUaServer
 from drivers.opcua.wire.security import SecurityMode
-from gateway.aio.listener import Peer
-from gateway.aio.threads import Worker
+from gateway.aio.server.listener import Peer
+from gateway.aio.tasks.threads import Worker
 from gateway.core.errors import GatewayError
 from tests.drivers.opcua.running_server import SERVER_URI, make_server
 from tests.drivers.opcua.scripted_client import WALL_NS, ScriptedClient, certificate_of, der, key_of

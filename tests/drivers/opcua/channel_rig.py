@@ -6,7 +6,7 @@ from typing import Any
 
 from drivers.opcua import structures
 from drivers.opcua.channel import ServerChannel
-from drivers.opcua.security_policies import NONE_URI, POLICIES, RsaEnvelope
+from drivers.opcua.security.security_policies import NONE_URI, POLICIES, RsaEnvelope
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode

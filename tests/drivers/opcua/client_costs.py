@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from gateway.core.batch import Batch
-from tests.client.recording_sink import FakeReceipt
 from tests.drivers.opcua.costs import running
 from tests.drivers.opcua.reading_client import reading
+from tests.kit.recording_sink import FakeReceipt
 
 POINTS = 1000  # each changes every 100 ms
 WINDOW_S = 4.0

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from drivers.opcua import certificates
+from drivers.opcua.security import certificates
 
 
 @cache

@@ -22,12 +22,12 @@ from typing import Any, NamedTuple
 from cryptography import x509
 
 from drivers.opcua import structures
-from drivers.opcua.security_policies import NONE_URI
+from drivers.opcua.security.security_policies import NONE_URI
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import NodeId
 from tests.drivers.opcua.live_plant import PLANT, live_plant
 from tests.drivers.opcua.scripted_client import ScriptedClient, der
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 PERIOD_S = 0.1
 ENCRYPTED = "http://opcfoundation.org/UA/SecurityPolicy#Basic256Sha256"

@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 HERE: Final = Path(__file__).parent
 USER, PASSWORD = "anna", "open the press"

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from drivers.opcua.client.unread_history import FILE
+from drivers.opcua.client.backfill.unread_history import FILE
 from gateway.core.batch import Batch, Cause
 from gateway.core.history import HistoryQuery
 from gateway.core.point import Priority, Value
@@ -19,7 +19,7 @@ from gateway.core.ports import Receipt
 from gateway.core.quality import GOOD
 from gateway.core.samples import Sample
 from gateway.disk.block import Compression
-from gateway.pipeline.journal.historian import LIMIT_MAX, RunningEpoch
+from gateway.pipeline.journal.queries.historian import LIMIT_MAX, RunningEpoch
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.aio.memory import LoopClock
 from tests.disk.faulty import FaultyFileSystem

@@ -17,7 +17,7 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
 from tests.aio.memory import LoopClock
 from tests.drivers.opcua.scripted_server import Server, Session
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 
 class Subscription:

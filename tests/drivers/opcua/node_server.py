@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from gateway.features.demo.ports import free_port
-from tests.peers import PORT_TRIES, require
-from tests.timeouts import within
+from tests.support.peers import PORT_TRIES, require
+from tests.support.timeouts import within
 
 
 @asynccontextmanager

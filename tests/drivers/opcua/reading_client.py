@@ -13,9 +13,9 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Command, CommandResult
 from gateway.pipeline.plan.compiled import compile_site
-from tests.client.recording_sink import RecordingSink
 from tests.config.kinds import kinds
-from tests.timeouts import scaled_timeout, slowness
+from tests.kit.recording_sink import RecordingSink
+from tests.support.timeouts import scaled_timeout, slowness
 
 SITE = """\
 version: 1

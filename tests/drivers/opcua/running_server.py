@@ -11,10 +11,10 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from drivers.opcua import structures
-from drivers.opcua.certificates import FOLDER
 from drivers.opcua.diagnostics import Diagnostics
-from drivers.opcua.endpoints import EndpointSettings
-from drivers.opcua.security_policies import POLICIES
+from drivers.opcua.security.certificates import FOLDER
+from drivers.opcua.security.endpoints import EndpointSettings
+from drivers.opcua.security.security_policies import POLICIES
 from drivers.opcua.server import OpcUaServer
 from drivers.opcua.services import Session
 from drivers.opcua.subscriptions.limits import Limits as SubscriptionLimits
@@ -22,7 +22,7 @@ from drivers.opcua.subscriptions.subscriptions import Subscriptions
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Limits, Listener
+from gateway.aio.server.listener import Limits, Listener
 from gateway.api.users.store import FILE as USERS_FILE
 from gateway.api.users.store import Role, UserStore
 from tests.aio.memory import until

@@ -11,8 +11,15 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from drivers.opcua import structures
-from drivers.opcua.application_certificate import make_certificate
-from drivers.opcua.security_policies import NONCE_SIZE, NONE_URI, POLICIES, DerivedKeys, RsaEnvelope, sign
+from drivers.opcua.security.application_certificate import make_certificate
+from drivers.opcua.security.security_policies import (
+    NONCE_SIZE,
+    NONE_URI,
+    POLICIES,
+    DerivedKeys,
+    RsaEnvelope,
+    sign,
+)
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.chunks import (
     ACKNOWLEDGE,

@@ -21,7 +21,7 @@ from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
 from gateway.core.errors import LinkError
 from tests.aio.memory import LoopClock
 from tests.drivers.opcua.reading_client import ReadingClient
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytest.importorskip("asyncua", reason="the client runs on it")
 

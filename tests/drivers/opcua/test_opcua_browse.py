@@ -10,8 +10,8 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId, QualifiedName
 from gateway.cli.main import cli
 from gateway.config.load import ConfigErrors
-from tests.declared_limits import reaches
 from tests.drivers.opcua.served import SITE, ServedSite, Session, point
+from tests.support.declared_limits import reaches
 
 OBJECTS = NodeId(0, 85)
 HIERARCHICAL = NodeId(0, 33)

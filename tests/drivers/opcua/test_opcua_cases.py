@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.config.maps import load_map
+from gateway.config.mapfiles.maps import load_map
 from gateway.pipeline.maps.device_cases import compile_test_map, run_cases, untested_tags
 
 MAP = """\

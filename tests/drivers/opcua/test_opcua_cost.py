@@ -3,7 +3,7 @@
 import pytest
 
 from tests.drivers.opcua.costs import measure
-from tests.peers import require
+from tests.support.peers import require
 
 RATIO_MAX = 0.1
 

@@ -14,7 +14,7 @@ from drivers.opcua.server import OpcUaServer
 from tests.aio.memory import until
 from tests.drivers.opcua.running_server import CONNECTIONS_MAX, VALUE, Reading, running
 from tests.drivers.opcua.scripted_client import ScriptedClient
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 ATTEMPTS = 1000
 AT_ONCE = 100  # the size of the kernel's accept queue

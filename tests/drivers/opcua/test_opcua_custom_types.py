@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from drivers.opcua.client.custom_types import Shape, StructureField, StructureType, standard_type
-from drivers.opcua.client.encodable import encodable, to_variant
-from drivers.opcua.client.values import (
+from drivers.opcua.client.datatypes.custom_types import Shape, StructureField, StructureType, standard_type
+from drivers.opcua.client.datatypes.encodable import encodable, to_variant
+from drivers.opcua.client.datatypes.values import (
     UnknownStructureError,
     ValueConversionError,
     to_python_value,
@@ -121,7 +121,7 @@ def test_decoded_value_can_be_written_back(kind, value):
     pytest.importorskip("asyncua", reason="the client runs on it")
     from asyncua.ua.ua_binary import variant_to_binary
 
-    from drivers.opcua.client.library_values import library_variant
+    from drivers.opcua.client.datatypes.library_values import library_variant
 
     sent = bytes(variant_to_binary(library_variant(variant)))
     assert sent == b"".join(octets)

@@ -8,11 +8,11 @@ from drivers.opcua import sessions, structures
 from drivers.opcua.assemble_server import ServerParts
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NULL_NODE_ID, NodeId
-from gateway.runtime.link_components import server_component
-from tests.declared_limits import reaches
+from gateway.runtime.connections.link_components import server_component
 from tests.drivers.opcua.attached import AttachedServer
 from tests.drivers.opcua.served import ALL, SITE, ServedSite
 from tests.pipeline.status.status_rig import Plant
+from tests.support.declared_limits import reaches
 
 OPEN_SITE = SITE.replace("role: server,", "role: server, security: none, anonymous: viewer,")
 

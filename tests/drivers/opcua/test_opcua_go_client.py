@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import serialization
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import certificate_of, der, key_of
-from tests.timeouts import scaled_timeout, within
+from tests.support.timeouts import scaled_timeout, within
 
 GOOD = "The operation succeeded. StatusGood (0x0)"
 PROGRAM = Path(__file__).with_name("go_peer")

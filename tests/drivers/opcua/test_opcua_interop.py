@@ -16,8 +16,8 @@ from drivers.opcua.wire.security import SecurityMode
 from gateway.api.users.store import Role
 from tests.drivers.opcua.running_server import USER, VALUE, Reading, running, url_of
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
-from tests.peers import require
-from tests.timeouts import scaled_timeout, slowness, within
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout, slowness, within
 
 pytestmark = pytest.mark.interop
 

@@ -8,9 +8,9 @@ import pytest
 from asyncua import Client, ua
 
 from drivers.opcua import structures
-from gateway.aio.ordered_parsing import INLINE_BYTES_MAX
+from gateway.aio.tasks.ordered_parsing import INLINE_BYTES_MAX
 from tests.drivers.opcua.running_server import VALUE, Reading, running, url_of
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 def test_a_large_request_is_decoded_on_a_thread_and_not_overtaken(

@@ -4,9 +4,9 @@ import pytest
 
 from drivers.opcua.wire.security import SecurityMode
 from gateway.config.load import check
+from gateway.pipeline.plan.advice.security_warnings import security_warnings
 from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.costs import server_lines
-from gateway.pipeline.plan.security_warnings import security_warnings
+from gateway.pipeline.plan.estimates.costs import server_lines
 from tests.config.kinds import kinds
 from tests.drivers.opcua.served import ServedSite
 

@@ -10,7 +10,7 @@ from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.point import ValueType
 from tests.drivers.opcua.subscribing import Client, Plant, values_of
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 POINTS = 3
 ASKED_AHEAD = 3

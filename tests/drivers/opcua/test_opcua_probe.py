@@ -12,9 +12,9 @@ import pytest
 from click.testing import CliRunner
 
 from drivers.opcua import structures
-from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client_channel import ClientChannel, Security
 from drivers.opcua.one_shot_client import Login, choose_security
+from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.server import OpcUaServer
 from drivers.opcua.tools.commands import probe as probe_command
 from drivers.opcua.tools.probe import APPLICATION_URI, Options, probe, write_value
@@ -24,14 +24,14 @@ from drivers.opcua.wire.conversation import Token
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import BuiltInType, DataValue, LocalizedText, NodeId, Variant
 from gateway.core.errors import GatewayError, RemoteProtocolError
-from tests.dead_port import dead_port
 from tests.drivers.opcua.attached import server_identity
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import WALL_NS
-from tests.peers import require
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import run
+from tests.support.dead_port import dead_port
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import run
 
 
 class Probe:

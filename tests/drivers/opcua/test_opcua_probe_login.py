@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import padding
 from drivers.opcua import structures
 from drivers.opcua.client_channel import Security
 from drivers.opcua.one_shot_client import Login, _identity_token
-from drivers.opcua.security_policies import NONE_URI
+from drivers.opcua.security.security_policies import NONE_URI
 from drivers.opcua.tools.import_nodes import read_server
 from drivers.opcua.wire.security import SecurityMode
 from gateway.core.errors import ConfigError, GatewayError

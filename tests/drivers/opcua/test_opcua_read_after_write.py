@@ -10,7 +10,7 @@ from gateway.core import quality as q
 from gateway.core.command import Command, Outcome
 from gateway.pipeline.commands.write_tracker import WriteTracker
 from tests.drivers.opcua.served import NOW, S, ServedSite, Session, point
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 SP = "press-1/sp"
 

@@ -11,9 +11,9 @@ from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import runtime
 from tests.aio.memory import until
-from tests.dead_port import dead_port
 from tests.drivers.opcua.served import ServedSite, point
-from tests.running import server_of
+from tests.support.dead_port import dead_port
+from tests.support.running import server_of
 
 CONFIG = """\
 version: 1

@@ -21,8 +21,8 @@ from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
 from tests.drivers.opcua.served import Commands
-from tests.peers import ROOT, require
-from tests.timeouts import scaled_timeout, within
+from tests.support.peers import ROOT, require
+from tests.support.timeouts import scaled_timeout, within
 
 pytestmark = pytest.mark.interop
 

@@ -13,10 +13,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.opcua import structures
-from drivers.opcua.client.encodable import encodable
-from drivers.opcua.client.type_dictionary import TypeName, build_structure, parse_dictionary
-from drivers.opcua.client.type_finder import BROWSE_NAME, DATA_TYPE, DEFINITION, VALUE, TypeFinder
-from drivers.opcua.client.values import to_python_value, to_tag_value
+from drivers.opcua.client.datatypes.encodable import encodable
+from drivers.opcua.client.datatypes.type_dictionary import TypeName, build_structure, parse_dictionary
+from drivers.opcua.client.datatypes.type_finder import BROWSE_NAME, DATA_TYPE, DEFINITION, VALUE, TypeFinder
+from drivers.opcua.client.datatypes.values import to_python_value, to_tag_value
 from drivers.opcua.one_shot_client import ServerStatusError
 from drivers.opcua.wire.standard_ids import HAS_COMPONENT, HAS_ENCODING, HAS_SUBTYPE, HIERARCHICAL
 from drivers.opcua.wire.status_codes import StatusCode

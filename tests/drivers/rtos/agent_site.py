@@ -1,7 +1,7 @@
 """A site that reads a board running the C agent."""
 
 from tests.drivers.rtos.commands import ALLOWED
-from tests.peers import LOOPBACK
+from tests.support.peers import LOOPBACK
 
 TAGS = {
     "temperature": {"at": "point:temperature", "unit": "°C"},

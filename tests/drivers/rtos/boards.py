@@ -9,9 +9,9 @@ from pathlib import Path
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.rtos.flash_memory import read_hex, write_and_start
-from tests.peers import LOOPBACK, require
+from tests.support.peers import LOOPBACK, require
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 RELEASE = "zephyr_4.4.0_smp_server_0eae053d"
 MICROBIT = f"{RELEASE}_qemu_cortex_m0_serial"

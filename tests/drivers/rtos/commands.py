@@ -3,7 +3,7 @@
 import http.client
 import json
 
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 TOKEN = "3f1c" * 8
 ALLOWED = {"commands": {"hmi": {"token_file": "hmi.token"}}}

@@ -21,7 +21,7 @@ from gateway.core import quality as q
 from gateway.core.errors import GatewayError
 from tests.aio.memory import LoopClock
 from tests.firmware_bridge.board_rig import ABOUT_RESPONSE, ForgetfulBoard, run_with_board, simulated_board
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 TASKSTAT, STATISTIC, STATISTIC_LIST = (0, 2), (2, 0), (2, 1)
 

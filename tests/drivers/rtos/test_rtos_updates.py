@@ -25,7 +25,7 @@ from gateway.pipeline.plan.kinds import kinds
 from tests.aio.memory import LoopClock
 from tests.drivers.can.rig import Received
 from tests.firmware_bridge.agent_rig import signed_image
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 OLD, NEW = "1.4.0", "1.4.0.7"
 KEY = bytes(range(32))

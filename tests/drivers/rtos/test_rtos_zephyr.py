@@ -18,7 +18,7 @@ from tests.drivers.rtos.commands import ALLOWED, TOKEN, write
 from tests.drivers.rtos.flash_memory import power_cycle
 from tests.drivers.rtos.over_udp import probe_over_udp
 from tests.firmware_bridge.agent_board import boiler_board
-from tests.peers import LOOPBACK, require
+from tests.support.peers import LOOPBACK, require
 from tests.system.conftest import make_gateway  # noqa: F401 - a fixture
 from tests.system.waiting import until
 

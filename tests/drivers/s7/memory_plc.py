@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 from tests.aio.memory import LoopClock
 from tests.drivers.s7.s7_site import RunningDriver, parts_of
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 RUN, STOP = 8, 4
 

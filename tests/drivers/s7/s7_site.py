@@ -12,8 +12,8 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Command
 from gateway.pipeline.plan.kinds import kinds
-from tests.client.recording_sink import RecordingSink
-from tests.timeouts import scaled_timeout
+from tests.kit.recording_sink import RecordingSink
+from tests.support.timeouts import scaled_timeout
 
 
 def parts_of(folder, tags, port=102, timeout="30s", scan="50ms", **keys):

@@ -14,7 +14,7 @@ from gateway.core.errors import LinkError
 from tests.aio.memory import LoopClock
 from tests.drivers.browse_rig import browsing, read_page, site_of
 from tests.drivers.s7.memory_plc import STOP, MemoryPlc, simulate
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 LINK = {"driver": "s7", "host": "127.0.0.1", "slot": 2}
 TAGS = {"heat": {"at": "DB7.DBD0", "type": "Real"}}

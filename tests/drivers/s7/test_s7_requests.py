@@ -11,8 +11,8 @@ import pytest
 from drivers.s7 import explain
 from tests.drivers.s7.memory_plc import STOP, HangUp, MemoryPlc, simulate
 from tests.drivers.s7.s7_site import parts_of
-from tests.peers import require
-from tests.virtual_time import now_ns
+from tests.support.peers import require
+from tests.support.virtual_time import now_ns
 
 SIXTY = {f"t{db}": {"at": f"DB{db}.DBB0"} for db in range(1, 61)}
 

@@ -10,8 +10,8 @@ import yaml
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.s7.s7_site import parts_of, running
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
-from tests.timeouts import scaled_timeout
 
 
 def test_the_sample_is_read_and_written(tmp_path):

@@ -13,9 +13,9 @@ from drivers.s7 import driver
 from gateway.features.demo.ports import free_port
 from tests.drivers.browse_rig import browsing, read_page, site_of
 from tests.drivers.s7.s7_site import parts_of, running
-from tests.line_peer import LinePeer, line_peer
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.line_peer import LinePeer, line_peer
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 

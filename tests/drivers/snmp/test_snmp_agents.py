@@ -16,7 +16,6 @@ from gateway.core.browse import BrowseQuery, BrowseTarget
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
 from gateway.pipeline.plan.kinds import kinds
-from tests.declared_limits import reaches
 from tests.drivers.http.http_rig import in_virtual_time, reasons
 from tests.drivers.snmp.snmp_rig import (
     BASE,
@@ -28,6 +27,7 @@ from tests.drivers.snmp.snmp_rig import (
     save,
     serving_agent,
 )
+from tests.support.declared_limits import reaches
 
 TEN = {f"{BASE}.{n}.0": 100 + n for n in range(10)}
 TEN_TAGS = {"d": {"tags": {f"t{n}": {"at": oid} for n, oid in enumerate(TEN)}}}

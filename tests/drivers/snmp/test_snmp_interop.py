@@ -12,7 +12,7 @@ from gateway.core.errors import LinkError
 from gateway.features.demo.ports import free_port
 from tests.cli.command_rig import records
 from tests.drivers.snmp.snmp_rig import BASE, client_of, serving_agent
-from tests.peers import require
+from tests.support.peers import require
 from tests.system.waiting import until
 
 pytestmark = pytest.mark.interop

@@ -15,9 +15,9 @@ from gateway.features.demo.ports import free_port
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.cli.command_rig import records, run
-from tests.client.simulate.simulator import simulator
 from tests.drivers.http.http_rig import in_virtual_time
 from tests.drivers.snmp.snmp_rig import BASE, configuration, polling, save
+from tests.kit.simulate.simulator import simulator
 from tests.system.process import Gateway, dump_journal, no_tracebacks
 from tests.system.waiting import until
 

@@ -3,11 +3,11 @@
 import json
 
 from drivers.sparkplug.assemble import compile_link
-from gateway.client.mqtt.subscriber import Delivery
-from gateway.client.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
 from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.core.batch import Cause
+from gateway.kit.mqtt.subscriber import Delivery
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
 from gateway.pipeline.plan.kinds import kinds
 
 START_MS = 1_800_000_000_000

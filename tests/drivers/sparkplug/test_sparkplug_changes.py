@@ -5,7 +5,7 @@ import contextlib
 
 import pytest
 
-from gateway.client.sparkplug.wire.payload import DataType, Metric, Template
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Template
 from tests.drivers.sparkplug.host_rig import START_MS, Host, Receipt, defined
 
 NEW = {"at": "New", "type": "int"}

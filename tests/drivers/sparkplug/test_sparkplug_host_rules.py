@@ -6,8 +6,8 @@ import pytest
 
 from drivers.sparkplug.birth_store import BirthStore
 from drivers.sparkplug.births import Birth, Definition
-from gateway.client.sparkplug.wire.payload import DataType, Metric, Payload, Template, encode_payload
 from gateway.core.errors import ConfigError
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Payload, Template, encode_payload
 from tests.drivers.sparkplug.host_rig import START_MS, Host, Receipt, bd_seq, defined
 
 LOST = (None, "bad/comm-lost")

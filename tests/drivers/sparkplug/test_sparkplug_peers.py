@@ -7,18 +7,18 @@ import pytest
 
 from drivers.sparkplug.models import SparkplugLink
 from gateway.aio.clock import SystemClock
-from gateway.client.mqtt.listen import listen
-from gateway.client.sparkplug.wire.payload import Metric, Payload, encode_payload
 from gateway.core.command import Command, Outcome
+from gateway.kit.mqtt.listen import listen
+from gateway.kit.sparkplug.wire.payload import Metric, Payload, encode_payload
 from tests.drivers.browse_rig import running_driver
 from tests.drivers.sparkplug.host_rig import bd_seq, defined, load_site, site_config
-from tests.line_peer import LinePeer, line_peer
-from tests.peers import mosquitto, require
+from tests.support.line_peer import LinePeer, line_peer
+from tests.support.peers import mosquitto, require
+from tests.support.timeouts import scaled_timeout
 from tests.system.conftest import background, plant  # noqa: F401 - fixtures
 from tests.system.process import Gateway, counts_on_disk, dump_journal, no_tracebacks
-from tests.system.sparkplug_site import site as node_config
+from tests.system.publishing.sparkplug_site import site as node_config
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 SERVICES = {

@@ -10,9 +10,9 @@ from drivers.sparkplug.tools.commands import probe, simulate
 from drivers.sparkplug.tools.probe import show_messages
 from drivers.sparkplug.tools.simulate import _simulate
 from gateway.aio.clock import SystemClock
-from gateway.client.sparkplug.wire.topics import Address
+from gateway.kit.sparkplug.wire.topics import Address
 from tests.drivers.browse_rig import browsing, page_when, read_as_tags, site_of
-from tests.peers import free_port
+from tests.support.peers import free_port
 
 DEVICE = {"group": "north", "node": "edge", "device": "pump"}
 TAGS = {  # writable tags keep their simulated values

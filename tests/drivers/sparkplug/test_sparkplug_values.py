@@ -11,7 +11,9 @@ from hypothesis import strategies as st
 
 from drivers.sparkplug.births import Definition
 from drivers.sparkplug.values import read_tag, write_metric
-from gateway.client.sparkplug.wire.payload import (
+from gateway.core import quality as q
+from gateway.core.point import ValueType
+from gateway.kit.sparkplug.wire.payload import (
     DataSet,
     DataSetValue,
     MetaData,
@@ -22,12 +24,10 @@ from gateway.client.sparkplug.wire.payload import (
     Row,
     encode_payload,
 )
-from gateway.client.sparkplug.wire.payload import DataType as T
-from gateway.client.sparkplug.wire.protobuf import Malformed, encode_delimited
-from gateway.client.sparkplug.wire.readings import COMPRESSED, MESSAGE_FIELDS_MAX, read_message
-from gateway.core import quality as q
-from gateway.core.point import ValueType
-from tests.declared_limits import reaches
+from gateway.kit.sparkplug.wire.payload import DataType as T
+from gateway.kit.sparkplug.wire.protobuf import Malformed, encode_delimited
+from gateway.kit.sparkplug.wire.readings import COMPRESSED, MESSAGE_FIELDS_MAX, read_message
+from tests.support.declared_limits import reaches
 
 TABLE = DataSet(
     columns=["n", "s"],
@@ -158,7 +158,7 @@ def test_decompression_is_limited(compress):
 
 
 @pytest.mark.integration
-@reaches("gateway.client.sparkplug.wire.readings.MESSAGE_FIELDS_MAX")
+@reaches("gateway.kit.sparkplug.wire.readings.MESSAGE_FIELDS_MAX")
 def test_the_number_of_fields_is_limited():
     assert read_message(b"\x18\x01" * MESSAGE_FIELDS_MAX, size_max=0).seq == 1
     with pytest.raises(Malformed, match="fields"):

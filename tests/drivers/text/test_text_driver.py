@@ -19,10 +19,10 @@ from gateway.core import quality as q
 from gateway.core.errors import ConfigError
 from gateway.features.demo.ports import free_port
 from gateway.pipeline.plan.compiled import compile_site
-from tests.declared_limits import reaches
 from tests.drivers.http.http_rig import Disk, in_virtual_time, load_site, reasons, running
 from tests.drivers.text.text_rig import connected
-from tests.timeouts import Deadline
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import Deadline
 
 LOST = (None, q.BAD | q.COMM_LOST)
 PLAIN = {"d": {"tags": {"v": {}}}}

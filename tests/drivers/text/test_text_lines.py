@@ -4,7 +4,7 @@ import pytest
 
 from drivers.text.lines import LineSession
 from drivers.text.models import LINE_BYTES_MAX, TextLink
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 PAUSE, CLOSE = "pause", "close"
 LONGEST = b"1" * LINE_BYTES_MAX

@@ -13,14 +13,14 @@ from gateway.api.management.router import Router
 from gateway.api.management.wire import TagInfo
 from gateway.api.request import Caller, Request
 from gateway.core.role import Role
-from gateway.features.alarms.list_routes import AlarmListRoutes
 from gateway.features.alarms.payloads import RecipientStatus
+from gateway.features.alarms.routes.list_routes import AlarmListRoutes
 from gateway.features.alarms.search import FILTER_CHARACTERS_MAX, PAGE_MAX
 from tests.console.console_in_memory import Gateway, console, send_request
-from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.alarms.alarm_rig import BASE_CONFIG, SITE, STATE, AlarmRig, compile_config
 from tests.pipeline.flow.hub_rig import S
+from tests.support.declared_limits import reaches
 
 OTTO = Caller(name="otto", role=Role.OPERATOR)
 HOUR = 3600 * S

@@ -11,16 +11,16 @@ import pytest
 from gateway.core.alarms import AlarmPriority, Fault
 from gateway.core.point import Priority
 from gateway.core.quality import BAD, COMM_LOST
-from gateway.features.alarms.api import routes
 from gateway.features.alarms.config import alarms_section
 from gateway.features.alarms.events import AlarmMessages
 from gateway.features.alarms.payloads import AlarmList, AlarmsDone
 from gateway.features.alarms.plan import AlarmPlan
+from gateway.features.alarms.routes.api import routes
 from tests.api.v1_rig import make_ports, make_router, send
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.features.alarms.alarm_rig import PUBLISH, SITE, STATE, AlarmRig, compile_config
-from tests.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
-from tests.virtual_time import run
+from tests.support.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
+from tests.support.virtual_time import run
 
 
 def test_configured_alarms_are_raised_listed_and_published(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 from gateway.core.alarms import REMOVED_COMMENT
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.alarms.alarm_rig import PUBLISH, SITE, AlarmRig, compile_config
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 @pytest.mark.parametrize("entry", ["vat:", "vat:\n    uid: tank"])

@@ -18,7 +18,7 @@ from tests.disk.faulty import FaultyFileSystem
 from tests.features.alarms.alarm_rig import AlarmRig, compile_config
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.peers.broker import BrokerConnection
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 HIGH = "tank/level:high"
 SITE = """

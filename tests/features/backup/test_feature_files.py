@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from gateway.config import features as search
+from gateway.config.plugins import features as search
 from gateway.disk.state_directory import RESET_REQUEST
 from gateway.features.backup import as_delivered
-from tests.feature_packages import on_path, write_package
 from tests.features.backup.backup_rig import Box
+from tests.support.feature_packages import on_path, write_package
 
 PACKAGE = {
     "feature.py": """

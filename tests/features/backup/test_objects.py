@@ -16,8 +16,8 @@ from gateway.features.backup.objects import FILES_MAX
 from tests.cluster.members import Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
-from tests.declared_limits import reaches
 from tests.features.backup.backup_rig import Box, tree
+from tests.support.declared_limits import reaches
 
 
 @pytest.fixture

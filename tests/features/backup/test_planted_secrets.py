@@ -13,11 +13,11 @@ import pytest
 import yaml
 import zstandard
 
-from gateway.aio.logs import JsonLines, TerminalLines, format_message
-from gateway.api.management.configuration_files import ConfigurationFiles
+from gateway.aio.host.logs import JsonLines, TerminalLines, format_message
+from gateway.api.management.editor.configuration_files import ConfigurationFiles
 from gateway.cli.support import write_support
 from gateway.config.load import check
-from gateway.core.replica import Change, State
+from gateway.core.crdt.replica import Change, State
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup.save import save
 from gateway.features.shadows.other_side import SavedSide
@@ -26,7 +26,7 @@ from gateway.fleet.repository.configuration_check import ConfigurationChecker
 from gateway.fleet.repository.configurations import ConfigurationFolder
 from gateway.pipeline.plan.kinds import kinds, state_secrets
 from tests.config.planted_secrets import MARKER, config_with_secrets, plant, schema_fields
-from tests.dead_port import dead_port
+from tests.support.dead_port import dead_port
 
 WEBHOOK = f"notify: {{to: {{chat: {{webhook: 'https://127.0.0.1:1/{MARKER}-in-a-copy'}}}}}}\n"
 

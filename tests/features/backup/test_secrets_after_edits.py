@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.api.management.configuration_files import ConfigurationFiles
-from gateway.config.left_out_secrets import leave_out, restore_secrets
+from gateway.api.management.editor.configuration_files import ConfigurationFiles
+from gateway.config.secrets.left_out_secrets import leave_out, restore_secrets
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup import missing

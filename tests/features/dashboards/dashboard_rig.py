@@ -9,8 +9,8 @@ from types import SimpleNamespace
 from urllib.parse import urlencode
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.threads import Worker
-from gateway.api.management.access_log import AccessLog
+from gateway.aio.tasks.threads import Worker
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.management.router import Router
 from gateway.api.request import Caller, Request
 from gateway.config.load import load

@@ -10,10 +10,10 @@ import pytest
 from gateway.core.role import Role
 from gateway.features.dashboards.model import Dashboard, Widget
 from gateway.features.dashboards.store import FILE_BYTES_MAX, Folder
-from tests.declared_limits import reaches
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.features.backup.backup_rig import Box
 from tests.features.dashboards.dashboard_rig import DOOR, HEAT, VIEW, DashboardRig
+from tests.support.declared_limits import reaches
 
 
 def test_dashboards_and_views_survive_a_restart_and_a_restore(tmp_path):

@@ -11,8 +11,8 @@ import pytest
 from gateway.core.identity import Identities, Uids
 from gateway.features.dashboards.api import DASHBOARDS_MAX, VIEWS_MAX
 from gateway.features.dashboards.model import ALARM_LISTS_MAX, NAME_MAX, WIDGETS_MAX
-from tests.declared_limits import reaches
 from tests.features.dashboards.dashboard_rig import DOOR, HEAT, VIEW
+from tests.support.declared_limits import reaches
 
 GAUGE = {"kind": "gauge", "tags": ["oven/heat"], "low": 0, "high": 100}
 

@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 
 import pytest
 
-from gateway.api.management.catalogue import catalogue
 from gateway.api.management.router import Router
+from gateway.api.management.tags.catalogue import catalogue
 from gateway.api.ports import Configuration
 from gateway.api.request import Caller, Request
 from gateway.core.role import Role
@@ -17,7 +17,7 @@ from gateway.features.dashboards.api import routes
 from gateway.features.dashboards.units import total_unit
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.network import HOST
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 TAGS = {
     "energy": {"at": "hr:0", "type": "uint16", "unit": "kWh", "invalid": [9999]},

@@ -7,9 +7,9 @@ import re
 
 import pytest
 
-from gateway.api.management.catalogue import _shown_decimals
+from gateway.api.management.tags.catalogue import _shown_decimals
 from gateway.config.tag import Tag
-from gateway.config.tag_spec import TagSpec
+from gateway.config.tags.tag_spec import TagSpec
 from gateway.core.point import Point, ValueType
 from gateway.features.dashboards.tags import default_scale
 from gateway.features.demo.sample_dashboard import install_dashboard

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from gateway.core.metrics import Family
+from gateway.core.health.metrics import Family
 from gateway.features.demo.mqtt_client import MqttClient
 from gateway.pipeline.views.source import (
     Health,

@@ -12,7 +12,7 @@ from rich.console import Console
 
 from gateway.features.demo import cluster as running
 from gateway.features.demo.ports import free_port
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
 SECONDS = 6

@@ -16,8 +16,8 @@ from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.features.demo import broker as brokers
 from gateway.features.demo.mqtt_client import Level, Message, MqttClient, _variable_length
 from gateway.features.demo.ports import free_port
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 
 def client_with(data: bytes) -> tuple[MqttClient, socket.socket]:

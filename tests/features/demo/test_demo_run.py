@@ -18,8 +18,8 @@ from gateway.features.demo import run as running
 from gateway.features.demo.broker import BrokerKind, choose
 from gateway.features.demo.child import Child, ChildFailedError
 from gateway.features.demo.run import demo
-from tests.peers import require
-from tests.timeouts import Deadline, slowness
+from tests.support.peers import require
+from tests.support.timeouts import Deadline, slowness
 
 STANDIN = Path(__file__).parent / "standin_gateway.py"
 pytestmark = pytest.mark.kills

@@ -16,8 +16,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.peers import require
-from tests.timeouts import Deadline, scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import Deadline, scaled_timeout
 
 COMMAND = [sys.executable, "-m", "gateway.features.demo.server", "--seed", "1", "--port"]
 

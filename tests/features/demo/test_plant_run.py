@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from gateway.features.demo.ports import demo_config
-from tests.slow_machine import pause_and_resume
+from tests.support.slow_machine import pause_and_resume
+from tests.support.timeouts import Deadline
 from tests.system.waiting import until
-from tests.timeouts import Deadline
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(900)]
 COMMAND = (sys.executable, "-m", "gateway.cli.main", "demo", "plant")

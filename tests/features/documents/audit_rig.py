@@ -10,12 +10,12 @@ from typing import Any, Self
 import msgspec
 
 from gateway.aio.clock import SystemClock
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.documents.cli.log import log_lines
-from gateway.features.documents.router import DocumentService
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.routes import Route
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.store import Destination
 from gateway.features.documents.transfer_audit import AuditTrail
 
 LAB = Destination(name="lab")

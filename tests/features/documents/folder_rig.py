@@ -7,7 +7,7 @@ import json
 from contextlib import asynccontextmanager
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.disk.filesystem import RealFileSystem
@@ -15,7 +15,7 @@ from gateway.features.documents.api import DocumentRequest
 from gateway.features.documents.service import Documents
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.config.kinds import kinds
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 ADT = b"MSH|^~\\&|WARD||OLD||20260101||ADT^A01|1|P|2.5\rPID|1||7\r"
 

@@ -8,16 +8,16 @@ from contextlib import suppress
 from pathlib import Path
 
 from gateway.aio.clock import SystemClock
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.operations import DocumentOperations
 from gateway.features.documents.resending.routing import ResendRules
-from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
-from gateway.features.documents.search import DocumentQuery
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.features.documents.storage.store import Destination
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.features.documents.site import SMALL
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 IMAGE = {"SOPInstanceUID": "1.2.3", "SeriesInstanceUID": "1.2"}  # enough to identify an image
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from gateway.aio.threads import Worker
-from gateway.features.documents.sender import DocumentSender
+from gateway.aio.tasks.threads import Worker
+from gateway.features.documents.delivery.sender import DocumentSender
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.support import Bench
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 class Peer:

@@ -8,12 +8,12 @@ from pathlib import Path
 from drivers.folder.config import FolderSource
 from gateway.aio.clock import SystemClock
 from gateway.config.document_models import EndpointSpec
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.endpoints import RunningSource
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.route_translations import DocumentTranslations
-from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.store import Destination
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.features.documents.site import SMALL
 

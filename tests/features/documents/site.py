@@ -14,10 +14,10 @@ from functools import partial
 from pathlib import Path
 
 from gateway.aio.clock import SystemClock
-from gateway.core.document import Document
-from gateway.features.documents.router import DocumentService
+from gateway.core.documents.document import Document
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.routes import Route
-from gateway.features.documents.store import Destination, DocumentSettings
+from gateway.features.documents.storage.store import Destination, DocumentSettings
 from gateway.pipeline.journal.settings import JournalSettings
 
 NAMES = ("lab", "archive")

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.disk.filesystem import FileSystem
-from gateway.features.documents.queue import DocumentQueue
-from gateway.features.documents.store import Destination, DocumentSettings, DocumentStore
+from gateway.features.documents.storage.queue import DocumentQueue
+from gateway.features.documents.storage.store import Destination, DocumentSettings, DocumentStore
 from gateway.pipeline.journal.jobs import WriteMode
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.pipeline.journal.support import JOURNAL_DIR, ManualClock

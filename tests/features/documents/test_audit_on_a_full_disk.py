@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.audit.series import Series
 from gateway.disk.state_directory import AUDIT_RESERVE, is_backed_up
-from gateway.features.documents import disk_reserve
 from gateway.features.documents import transfer_audit as document_trail
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.records import StoredDocument
-from gateway.features.documents.router import DocumentService
+from gateway.features.documents.storage import disk_reserve
 from gateway.features.documents.transfer_audit import AuditTrail
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.audit_rig import Site, lines, run

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import msgspec
 
-from gateway.core.change_plan import Change, Description, encode_facts
+from gateway.core.changes.change_plan import Change, Description, encode_facts
 from gateway.features.documents.changes import DocumentFacts, consequences
 from tests.features.documents.folder_rig import ADT, route, run
 

@@ -12,7 +12,7 @@ import pytest
 
 from drivers.hl7.config import Hl7Destination, Hl7Source
 from gateway.aio.clock import SystemClock
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.config.document_models import DocumentRoute, DocumentsSpec, EndpointSpec
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
@@ -20,7 +20,7 @@ from gateway.features.documents.api import DocumentsView
 from gateway.features.documents.service import Documents
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.drivers.hl7.receivers import Caller, Receiver, message, receiving
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 ORDER = message(1, accept="AL", application="AL")
 DAY_NS = 86_400 * 10**9

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.core.document import DOCUMENT_BYTES_MAX, Document, DocumentKind
+from gateway.core.documents.document import DOCUMENT_BYTES_MAX, Document, DocumentKind
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.documents.api import (
@@ -23,14 +23,14 @@ from gateway.features.documents.api import (
 )
 from gateway.features.documents.cli.log import log_lines
 from gateway.features.documents.cli.queues import as_text
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.operations import PART_BYTES
 from gateway.features.documents.operator_audit import DocumentAudit
 from gateway.features.documents.requests import READERS_MAX, DocumentRequests
 from gateway.features.documents.route_translations import DocumentTranslations
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.search import DocumentQuery
-from gateway.pipeline.translate.json_document import JsonDocuments
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.pipeline.translate.documents.json_document import JsonDocuments
 
 SECRET = b"MSH|^~\\&|\rPID|||4711||DOE^JANE\r"
 

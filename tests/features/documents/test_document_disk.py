@@ -37,11 +37,11 @@ def test_documents_on_an_unencrypted_disk_cause_a_warning(
         queried.append(path)
         return "/dev/sda2"
 
-    monkeypatch.setattr("gateway.features.documents.disk_warning.unencrypted_device", device_of)
+    monkeypatch.setattr("gateway.features.documents.checks.disk_warning.unencrypted_device", device_of)
     assert "(warning)" not in check_output(tmp_path, SITE)
     output = check_output(tmp_path, SITE + DOCUMENTS)
     assert f"gateway.yaml:6:1: found documents in {tmp_path}/disk on /dev/sda2, which Linux" in output
     assert "expected an encrypted disk (LUKS), if they contain patient data (warning)" in output
     assert queried == [tmp_path / "disk"]
-    monkeypatch.setattr("gateway.features.documents.disk_warning.unencrypted_device", lambda _path: "")
+    monkeypatch.setattr("gateway.features.documents.checks.disk_warning.unencrypted_device", lambda _path: "")
     assert "(warning)" not in check_output(tmp_path, SITE + DOCUMENTS)

@@ -8,15 +8,15 @@ from pathlib import Path
 from drivers.hl7.config import Hl7Destination
 from gateway.aio.clock import SystemClock
 from gateway.config.document_models import EndpointSpec
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
+from gateway.features.documents.delivery.router import DocumentService, QueueStatus
 from gateway.features.documents.endpoints import RunningDestination
 from gateway.features.documents.route_translations import DocumentTranslations
-from gateway.features.documents.router import DocumentService, QueueStatus
 from gateway.features.documents.routes import Route
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.store import Destination
 from tests.drivers.hl7.receivers import Caller, message, receiving
 from tests.features.documents.site import SMALL
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 async def reject_first(caller: Caller, data: bytes) -> None:

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from gateway.config.document_models import DocumentsSpec
-from gateway.config.inventory import read_inventory
 from gateway.config.load import Report, check
+from gateway.config.secrets.inventory import read_inventory
 from tests.config.kinds import kinds
 
 ENDPOINTS = """

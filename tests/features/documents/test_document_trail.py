@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.core.errors import GatewayError, StorageError
 from gateway.features.documents import transfer_audit as document_trail
 from gateway.features.documents.cli.log import log_lines
-from tests.declared_limits import reaches
 from tests.features.documents.audit_rig import Site, lines, run
+from tests.support.declared_limits import reaches
 
 
 def test_receipts_and_deliveries_are_recorded(tmp_path: Path) -> None:

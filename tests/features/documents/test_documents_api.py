@@ -16,7 +16,7 @@ from gateway.features.documents.api import (
     DocumentsView,
 )
 from gateway.features.documents.local_routes import routes
-from gateway.features.documents.search import DocumentQuery
+from gateway.features.documents.storage.search import DocumentQuery
 from tests.api import v1_rig
 
 NOW_NS = 1_700_000_000 * 10**9

@@ -16,13 +16,13 @@ from hypothesis import strategies as st
 from drivers.dicom.documents import KIND as DICOM
 from drivers.hl7.documents import KIND as HL7
 from gateway.cli.main import cli
-from gateway.core.document import DocumentTooLargeError
-from gateway.core.document_editing import Content
-from gateway.core.document_outline import OUTLINE_BYTES_MAX, OUTLINE_FIELDS_MAX
+from gateway.core.documents.document import DocumentTooLargeError
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.document_outline import OUTLINE_BYTES_MAX, OUTLINE_FIELDS_MAX
 from gateway.features.documents.preview.changes import changed_fields, outline, shortened
 from gateway.features.documents.preview.outputs import CHANGES_MAX
-from gateway.pipeline.translate.json_document import KIND as JSON
-from tests.declared_limits import reaches
+from gateway.pipeline.translate.documents.json_document import KIND as JSON
+from tests.support.declared_limits import reaches
 
 HEADER = "MSH|^~\\&|HIS|WARD|OLD|CLINIC|20260101||ORU^R01|C1|P|2.5"
 LINES = [HEADER, "PID|||004711^^^HIS||DOE^JANE", "PV1||I|W1", "OBX|1|ED|PDF", "OBX|2|NM|K||4.1", "ZPI|x"]
@@ -189,7 +189,7 @@ def test_further_changes_are_counted(site):
 
 
 @pytest.mark.integration
-@reaches("gateway.core.document_outline.OUTLINE_FIELDS_MAX")
+@reaches("gateway.core.documents.document_outline.OUTLINE_FIELDS_MAX")
 def test_document_with_too_many_fields_is_edited_but_not_compared(site):
     (site / "a.hl7").write_bytes(message(LINES + ["ZPI" + "|x" * 100] * (OUTLINE_FIELDS_MAX // 100)))
     assert "the edit applies, but its result cannot be compared: found more than 200000 fields" in preview(
@@ -197,7 +197,7 @@ def test_document_with_too_many_fields_is_edited_but_not_compared(site):
     )
 
 
-@reaches("gateway.core.document_outline.OUTLINE_BYTES_MAX")
+@reaches("gateway.core.documents.document_outline.OUTLINE_BYTES_MAX")
 @pytest.mark.parametrize("kind", [HL7, JSON])
 def test_document_that_is_too_large_is_not_read(kind):
     with pytest.raises(DocumentTooLargeError):

@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.config.load import load
-from gateway.core.document_envelope import SENDER_ADDRESS, AddressFilter, sender_envelope
-from gateway.core.document_paths import DocumentFilter
+from gateway.core.documents.document_envelope import SENDER_ADDRESS, AddressFilter, sender_envelope
+from gateway.core.documents.document_paths import DocumentFilter
 from gateway.core.errors import ConfigError
+from gateway.pipeline.plan.advice.security_warnings import security_warnings
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.security_warnings import security_warnings
 
 
 @pytest.mark.parametrize(

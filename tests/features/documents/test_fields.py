@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from gateway.core.document import DOCUMENT_BYTES_MAX, Document
+from gateway.core.documents.document import DOCUMENT_BYTES_MAX, Document
 from gateway.features.documents.fields import FieldReader
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 

@@ -13,20 +13,20 @@ from drivers.fhir.conversions import CONVERSIONS
 from drivers.folder.config import FolderSource
 from gateway.aio.clock import SystemClock
 from gateway.config.document_models import DocumentsSpec, EndpointSpec
-from gateway.config.documents import load_document_map
-from gateway.core.document import Document, DocumentTooLargeError, SingleDocumentError
-from gateway.features.documents import split_files as document_files
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import Document, DocumentTooLargeError, SingleDocumentError
+from gateway.features.documents.delivery import split_files as document_files
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.endpoints import RunningSource
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.route_translations import DocumentTranslations
-from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.store import Destination
 from gateway.features.documents.translation import Translation, translate_document
 from gateway.pipeline.plan.document_kinds import DocumentKinds
-from tests.declared_limits import reaches
 from tests.drivers.fhir.validation.map_rig import MAPS, translator
 from tests.features.documents.service_rig import run, source_of
+from tests.support.declared_limits import reaches
 
 ORU = (
     b"MSH|^~\\&|LAB|CLINIC|GW||20260131080000+0100||ORU^R01|1|P|2.5.1\rPID|||4711^^^CLINIC\r"
@@ -51,8 +51,8 @@ def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     ):
         monkeypatch.setattr(f"gateway.{module}.DOCUMENT_BYTES_MAX", LIMIT)
     for module in (
-        "gateway.pipeline.translate.document",
-        "gateway.pipeline.translate.json_document",
+        "gateway.pipeline.translate.documents.document",
+        "gateway.pipeline.translate.documents.json_document",
         "drivers.hl7.wire.batches",
     ):
         monkeypatch.setattr(f"{module}.ATTACHED_BYTES_MAX", 4 * LIMIT)
@@ -68,7 +68,9 @@ def test_message_with_a_large_attachment_is_translated_completely() -> None:
     assert b'"%s"' % (b"QU/D" * (3 * LIMIT // 4)) in outputs[1].document.data
 
 
-@reaches("gateway.core.document.DOCUMENT_BYTES_MAX", "gateway.core.document.ATTACHED_BYTES_MAX")
+@reaches(
+    "gateway.core.documents.document.DOCUMENT_BYTES_MAX", "gateway.core.documents.document.ATTACHED_BYTES_MAX"
+)
 def test_source_rejects_documents_that_no_route_can_deliver(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

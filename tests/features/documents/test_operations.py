@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from gateway.aio.backoff import Backoff
+from gateway.aio.tasks.backoff import Backoff
 from gateway.core.errors import LinkError, StorageError
-from gateway.features.documents.catalogue import DocumentCatalogue
 from gateway.features.documents.operations import DocumentOperationError
 from gateway.features.documents.records import id_text, parse_id
 from gateway.features.documents.routes import Route
-from gateway.features.documents.search import DocumentQuery
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.catalogue import DocumentCatalogue
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.features.documents.storage.store import Destination
 from tests.features.documents.operations_rig import Site, run_with_site
 
 

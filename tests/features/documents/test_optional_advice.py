@@ -9,7 +9,7 @@ import pytest
 from gateway.config.load import load
 from gateway.features.alarms.enabled import has_system_alarms
 from gateway.pipeline.plan.kinds import kinds
-from tests.system.document_rig import command_output, site
+from tests.system.documents.document_rig import command_output, site
 
 APART = [{"to": "lab", "where": {"MSH-9.1": "ORM"}}, {"to": "archive", "where": {"MSH-9.1": "ADT"}}]
 

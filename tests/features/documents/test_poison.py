@@ -9,23 +9,23 @@ from types import SimpleNamespace
 import pytest
 
 from drivers.hl7.documents import KIND
-from gateway.core.components import ComponentState
-from gateway.core.document import Document
 from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.documents.document import Document
 from gateway.core.errors import InvariantError
+from gateway.core.health.components import ComponentState
 from gateway.core.poison import PoisonInputError, isolated
 from gateway.features.documents.components import destination_component, source_components
-from gateway.features.documents.crashes import CRASHES_MAX
+from gateway.features.documents.delivery.crashes import CRASHES_MAX
+from gateway.features.documents.delivery.router import QueueStatus
+from gateway.features.documents.delivery.sender import DocumentSender
 from gateway.features.documents.fields import FieldReader
-from gateway.features.documents.router import QueueStatus
-from gateway.features.documents.sender import DocumentSender
 from gateway.features.documents.translation import Translation, inapplicable_maps, translate_document
 from gateway.features.documents.views import queue_view
-from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.sending_rig import Peer, while_sending
 from tests.features.documents.support import Bench
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 ERRORS = [RecursionError, MemoryError, OverflowError, KeyError]
 MESSAGE = Document.of("hl7v2", b"MSH|^~\\&|LAB||||20260101||ORU^R01|1|P|2.5\rPID|||7\r")
@@ -61,7 +61,7 @@ def deliver(peer: Peer, **options: object) -> Bench:
     return bench
 
 
-@reaches("gateway.features.documents.crashes.CRASHES_MAX")
+@reaches("gateway.features.documents.delivery.crashes.CRASHES_MAX")
 @pytest.mark.parametrize("kind", [*ERRORS, ValueError])
 @pytest.mark.parametrize(("at_once", "is_late"), [(1, False), (3, False), (1, True)])
 def test_document_that_crashes_the_driver_is_dead_lettered(
@@ -104,7 +104,9 @@ def test_parser_or_map_that_raises_rejects_the_document(kind: type[Exception]) -
     def fail(*_arguments: object, **_options: object) -> bytes:
         raise kind("JANE")
 
-    with pytest.raises(PoisonInputError, match=f"raised {kind.__name__} in gateway.core.document_head, line"):
+    with pytest.raises(
+        PoisonInputError, match=f"raised {kind.__name__} in gateway.core.documents.document_head, line"
+    ):
         FieldReader(KIND, ["PID-3"]).read(MESSAGE, fail)
     assert FieldReader(KIND, []).read(MESSAGE, fail) == ("", {})  # no route needs its content
     spec = SimpleNamespace(type="hl7v2", when={})

@@ -8,9 +8,9 @@ import pytest
 
 from drivers.fhir.documents import KIND as FHIR
 from drivers.hl7.documents import KIND as HL7
-from gateway.core.document import ShownPart
+from gateway.core.documents.document import ShownPart
 from gateway.features.documents.readable import FIELD_CHARACTERS_MAX, FIELDS_MAX, readable
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 MESSAGE = b"MSH|^~\\&|LAB||GW||20260131||ORU^R01|1|P|2.5||||||UNICODE UTF-8\r"
 

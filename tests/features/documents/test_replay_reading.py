@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE
 from gateway.features.documents.resending import reading
 from gateway.features.documents.routes import Route
-from gateway.features.documents.search import DocumentQuery
-from gateway.features.documents.sender import wait_committed
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.features.documents.storage.store import Destination
 from tests.features.documents.operations_rig import operations_of
 from tests.features.documents.service_rig import run
 

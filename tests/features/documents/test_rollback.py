@@ -14,19 +14,19 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.change.transaction_record import TransactionRecord, TransactionState
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import DOCUMENT_ROUTING
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE, StoredDocument
 from gateway.features.documents.rollback import DocumentRollback, Routed
-from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route, Routes
-from gateway.features.documents.sender import wait_committed
-from gateway.features.documents.store import Destination, DocumentStore
+from gateway.features.documents.storage.store import Destination, DocumentStore
 from gateway.features.documents.translation import Translation
-from gateway.fleet.install_request import ROLLING_BACK, InstallerStatus
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Installed, Update
+from gateway.fleet.updates.install_request import ROLLING_BACK, InstallerStatus
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.features.documents.operations_rig import IMAGE
 from tests.features.documents.service_rig import service

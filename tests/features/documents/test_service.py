@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.core.errors import ConfigError, InvariantError, LinkError
-from gateway.features.documents.router import DocumentService
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.routes import Route
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.store import Destination
 from tests.features.documents.service_rig import service
 
 LAB, ARCHIVE = Destination(name="lab"), Destination(name="archive")

@@ -9,14 +9,14 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.records import LANE
-from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
-from gateway.features.documents.store import Destination
-from tests.declared_limits import reaches
+from gateway.features.documents.storage.store import Destination
 from tests.features.documents.site import SMALL
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 DAY_NS = 86_400 * 10**9
 

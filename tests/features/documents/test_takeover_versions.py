@@ -8,15 +8,15 @@ from itertools import count
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE
-from gateway.features.documents.resending.decisions import BY_ID
-from gateway.features.documents.router import DocumentService
+from gateway.features.documents.rerouted.takeover import import_queues
 from gateway.features.documents.routes import Route
-from gateway.features.documents.search import DocumentQuery
-from gateway.features.documents.sender import wait_committed
-from gateway.features.documents.store import Destination
-from gateway.features.documents.takeover import import_queues
+from gateway.features.documents.storage.decisions import BY_ID
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.features.documents.storage.store import Destination
 from tests.features.documents.operations_rig import IMAGE, operations_of, rules_of
 from tests.features.documents.site import SMALL
 

@@ -7,16 +7,16 @@ import asyncio
 import msgspec
 import pytest
 
-from gateway.core.document import DOCUMENT_BYTES_MAX, Document
 from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
+from gateway.core.documents.document import DOCUMENT_BYTES_MAX, Document
 from gateway.core.errors import LinkError
 from gateway.features.documents.records import REFUSED, StoredDocument
 from gateway.features.documents.route_translations import DocumentTranslations, PartialDelivery
 from gateway.features.documents.routes import Route, Routes
 from gateway.features.documents.translation import NO_MAP, Translation, inapplicable_maps, translate_document
 from gateway.pipeline.plan.document_kinds import DocumentKinds
-from gateway.pipeline.translate.document import DocumentTranslator, compile_document_map
-from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, OutputSpec
+from gateway.pipeline.translate.documents.document import DocumentTranslator, compile_document_map
+from gateway.pipeline.translate.documents.document_spec import DocumentSpec, FieldSpec, OutputSpec
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.support import Bench
 

@@ -7,11 +7,11 @@ import pytest
 from drivers.dicom.documents import KIND as DICOM
 from drivers.fhir.documents import KIND as FHIR
 from drivers.hl7.documents import KIND as HL7
-from gateway.core.document import Document, DocumentKind
+from gateway.core.documents.document import Document, DocumentKind
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.records import StoredDocument
 from gateway.features.documents.routes import Route, Routes
-from gateway.features.documents.search import matching
+from gateway.features.documents.storage.search import matching
 
 RESULTS = (
     b"MSH|^~\\&|LAB||||20260131||ORU^R01|M1|P|2.5\r"

@@ -13,10 +13,10 @@ from drivers.modbus.cases import Registers
 from drivers.modbus.explain import read_steps, write_steps
 from drivers.modbus.tag import ModbusTag
 from gateway.cli.main import cli
-from gateway.config.maps import is_equal, load_map
+from gateway.config.mapfiles.maps import is_equal, load_map
 from gateway.core.quality import describe
 from gateway.pipeline.maps.device_cases import DEVICE, CompiledTestMap, compile_test_map
-from tests.dead_port import dead_port
+from tests.support.dead_port import dead_port
 
 ROOT = Path(__file__).parents[3]
 MAPS = sorted((ROOT / "translation_maps" / "modbus").glob("*.yaml"))

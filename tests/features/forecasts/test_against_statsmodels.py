@@ -10,7 +10,7 @@ import pytest
 
 from gateway.cluster.replication.predictive import SMOOTHING_WEIGHT, ReadForecaster
 from gateway.features.forecasts.forecast import autoregressive
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 

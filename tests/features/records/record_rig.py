@@ -7,7 +7,7 @@ import json
 from contextlib import asynccontextmanager
 from functools import cache
 
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.config.load import check
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
@@ -21,12 +21,12 @@ from gateway.features.records.service import Records
 from gateway.features.records.trigger_file import TriggerFile
 from gateway.pipeline.flow.hub import Hub, Stream
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.report import ReportPolicy
+from gateway.pipeline.flow.reporting.report import ReportPolicy
 from gateway.pipeline.plan.compiled import compile_site
 from tests.config.kinds import kinds
 from tests.config.loading import written
-from tests.dead_port import dead_port
-from tests.virtual_time import now_ns
+from tests.support.dead_port import dead_port
+from tests.support.virtual_time import now_ns
 
 RESPONSE_S = 0.05
 COMMIT_S = 0.02

@@ -11,13 +11,13 @@ import pytest
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
-from gateway.core.components import ComponentState
+from gateway.core.health.components import ComponentState
 from gateway.core.point import Layout, Point, ValueType
 from gateway.features.records.fresh_read import FreshRead
 from gateway.features.records.plan import Column, plan_records
 from gateway.pipeline.plan.compiled import fingerprint
 from tests.features.records.record_rig import compiled_site, running, site
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 ACK = {"acknowledge": "press/ack"}
 ECHO = {"trigger": "press/count", "on": "change", "acknowledge": "press/echo"}

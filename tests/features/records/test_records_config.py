@@ -14,8 +14,8 @@ from gateway.features.records.config import RECORDS_MAX, TAGS_MAX
 from tests.config.editing.edit_rig import edit, operation
 from tests.config.kinds import kinds
 from tests.config.loading import written
-from tests.declared_limits import reaches
 from tests.features.records.record_rig import checked, compiled_site, site
+from tests.support.declared_limits import reaches
 
 
 @pytest.mark.parametrize(

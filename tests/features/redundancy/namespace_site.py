@@ -15,8 +15,8 @@ from gateway.features.redundancy.starter import create_pair
 from gateway.terminal.control_client import call
 from tests.cluster.networks import SUBNET, network
 from tests.conversions.ends import ModbusDevice, Remote
-from tests.peers import LOOPBACK, mosquitto, require
-from tests.postgres import postgres
+from tests.support.peers import LOOPBACK, mosquitto, require
+from tests.support.postgres import postgres
 from tests.system.process import Gateway
 from tests.system.waiting import until
 

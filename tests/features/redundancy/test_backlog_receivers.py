@@ -10,9 +10,9 @@ import pytest
 
 from drivers.dnp3.wire.link import encode_all
 from gateway.features.redundancy.backlog import outbox
-from tests import virtual_time
-from tests.declared_limits import reaches
 from tests.features.redundancy.rig import PLC, SITE, PairRig
+from tests.support import virtual_time
+from tests.support.declared_limits import reaches
 
 LEVEL, DONE, ACK = 2, 3, 4
 

@@ -14,7 +14,7 @@ from gateway.features.redundancy.backlog.marks import MARKS_MAX, Mark, TimedMark
 from gateway.features.redundancy.backlog.readings import PERIODS_MAX, Readings
 from gateway.features.redundancy.backlog.report import Delivered, Report, decode_report, encode_report, pack
 from gateway.features.redundancy.backlog.verdicts import Verdict, verdict_of
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 STEP_NS, STEPS, SCAN = 100_000_000, 2000, 10
 LAYOUT = Layout(device="plc", scan="normal", points=())

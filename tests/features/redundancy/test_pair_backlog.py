@@ -9,12 +9,12 @@ from functools import partial
 import pytest
 
 from examples.deduplicate import Deduplicator
-from gateway.client.sparkplug.wire.payload import decode_payload
-from gateway.core.duty import Duty
+from gateway.core.pair.duty import Duty
+from gateway.kit.sparkplug.wire.payload import decode_payload
 from gateway.pipeline.delivery.deliveries import Deliveries
-from tests import virtual_time
 from tests.features.redundancy.rig import BROKER, PLC, SITE, PairRig, member_of
 from tests.simulation.gateway.peers.broker import BrokerConnection
+from tests.support import virtual_time
 
 TOPIC, STATUS = "north/plc/count", "gateway/north/status"
 RULE = {"uplink": "cloud", "match": "plc/*"}

@@ -11,9 +11,9 @@ from gateway.cluster.embedded.shared_store import SharedStore, StoreUnavailableE
 from gateway.core.command import Outcome, RefusalCause
 from gateway.features.redundancy.commands import messages, receipts
 from gateway.features.redundancy.commands.receipts import RECEIPTS
-from tests.declared_limits import reaches
 from tests.features.redundancy.command_rig import CommandRig, command_site
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

@@ -15,7 +15,7 @@ from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot
 from gateway.core.alarms import Alarms
 from gateway.features.redundancy.configuration.local_keys import split, with_local_keys
 from tests.features.redundancy.rig import SITE, PairRig
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def with_limit(number):

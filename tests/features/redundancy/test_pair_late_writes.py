@@ -7,15 +7,15 @@ import asyncio
 import pytest
 
 from gateway.cluster.embedded.service import EmbeddedMember
-from gateway.cluster.reserved_keys import RESERVED_ERROR
 from gateway.cluster.service import CLIENTS_GROUP
+from gateway.cluster.state.reserved_keys import RESERVED_ERROR
 from gateway.cluster.wire.commands import Grant, Put, Revoke
 from gateway.features.redundancy.commands import receipts
 from gateway.pipeline.bridges.bridges import Bridges
-from tests.declared_limits import reaches
 from tests.features.redundancy.command_rig import CommandRig, command_site
 from tests.features.redundancy.rig import BROKER
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

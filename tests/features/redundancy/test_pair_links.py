@@ -9,12 +9,12 @@ import pytest
 
 from gateway.config.load import load
 from gateway.config.models import Link
-from gateway.core.duty import Output
 from gateway.core.errors import ConfigError
+from gateway.core.pair.duty import Output
 from gateway.pipeline.plan.kinds import kinds
 from tests.features.redundancy.rig import SITE, PairRig, member_of
 from tests.simulation.gateway.parts.modbus import frame, read_frame
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def link_model(folder, keys):

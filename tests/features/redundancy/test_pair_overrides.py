@@ -8,9 +8,9 @@ import pytest
 
 from gateway.cluster.commanding import overrides
 from gateway.core.command import Outcome, RefusalCause
-from tests.declared_limits import reaches
 from tests.features.redundancy.command_rig import CommandRig
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

@@ -10,8 +10,8 @@ import pytest
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.embedded.shared_store import StoreUnavailableError
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.reserved_keys import RESERVED, changes_reserved_keys
-from gateway.cluster.store import Store
+from gateway.cluster.state.reserved_keys import RESERVED, changes_reserved_keys
+from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Renew, Request, Revoke, Transaction
 from gateway.core.errors import GatewayError
 from gateway.features.redundancy.partner import (
@@ -21,9 +21,9 @@ from gateway.features.redundancy.partner import (
     PartnerUnreachableError,
 )
 from gateway.features.redundancy.ports import NotActiveError
-from tests.declared_limits import reaches
 from tests.features.redundancy.rig import PairRig
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 KEY = RESERVED + b"role"

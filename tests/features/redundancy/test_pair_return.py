@@ -8,7 +8,7 @@ import pytest
 
 from gateway.core.alarms import Alarms
 from tests.features.redundancy.rig import PLC, SITE, PairRig
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 HIGH, SILENT, LEVEL = "plc/level:high", "plc:silent", 2

@@ -10,11 +10,11 @@ from urllib.parse import urlencode
 import pytest
 
 from gateway.core.alarms import Alarms
-from gateway.core.duty import Duty
 from gateway.core.errors import GatewayError
+from gateway.core.pair.duty import Duty
 from gateway.features.redundancy.ports import PairPart
 from tests.features.redundancy.rig import BROKER, PLC, SITE, PairRig
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

@@ -5,10 +5,10 @@ import copy
 
 import pytest
 
-from gateway.client.sparkplug.wire.payload import decode_payload
+from gateway.kit.sparkplug.wire.payload import decode_payload
 from gateway.pipeline.delivery.deliveries import Deliveries
 from tests.features.redundancy.rig import BROKER, PLC, SITE, PairRig, member_of
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

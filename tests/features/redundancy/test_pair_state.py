@@ -8,13 +8,13 @@ import json
 
 import pytest
 
-from gateway.api.management.tokens import Tokens
+from gateway.api.management.auth.tokens import Tokens
 from gateway.api.users.store import User, UserStore
 from gateway.core.alarms import Alarms
 from gateway.core.role import Role
 from gateway.features.dashboards.store import FOLDER
 from tests.features.redundancy.rig import SITE, PairRig
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 HIGH, HOT = "plc/level:high", "plc/heat:high"

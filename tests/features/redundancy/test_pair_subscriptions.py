@@ -6,10 +6,10 @@ from contextlib import closing, suppress
 
 import pytest
 
-from gateway.client.sparkplug.wire.payload import Metric, Payload, encode_payload
+from gateway.kit.sparkplug.wire.payload import Metric, Payload, encode_payload
 from tests.features.redundancy.rig import SITE, PairRig, member_of
 from tests.simulation.gateway.peers.broker import CONNECT, BrokerConnection
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 PORT, PUBACK, INT64 = 1884, 4, 4

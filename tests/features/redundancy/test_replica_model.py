@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import random
 
-from gateway.core.shared_state import Absence, Entries
+from gateway.core.pair.shared_state import Absence, Entries
 from gateway.features.redundancy.sharing.replica import PAST_MAX, Record, Replica
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 class Gateway:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.core.duty import Duty
+from gateway.core.pair.duty import Duty
 from gateway.features.redundancy.config import PairSpec
 from gateway.features.redundancy.role.fitness import Comparison, Fitness
 from gateway.features.redundancy.role.state import RoleState

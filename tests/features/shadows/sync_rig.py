@@ -21,7 +21,7 @@ from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.translate.command import ParsedCommand
+from gateway.pipeline.translate.commands.command import ParsedCommand
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.shadows.shadow_site import SITE
 from tests.pipeline.flow.hub_rig import Rig, S

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
+from gateway.core.crdt.replica import State
 from gateway.core.point import Point, ValueType
 from gateway.core.quality import GOOD
-from gateway.core.replica import State
 from gateway.features.shadows.messages import DesiredChange, decode
 from gateway.features.shadows.other_side import PeerSync, SavedSide
 from gateway.features.shadows.shadow import Shadow, SyncedTag
-from tests.peers import require
+from tests.support.peers import require
 
 PROGRAM = Path(__file__).parent / "peer" / "shadow.py"
 TAGS = ("a", "b", "c", "d")

@@ -19,12 +19,12 @@ from gateway.features.shadows.service import topics
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from tests.declared_limits import reaches
 from tests.features.shadows.cloud_mocks import AwsShadowService, AzureTwinService
 from tests.features.shadows.shadow_site import SITE
 from tests.features.shadows.sync_rig import SET_70, SyncRig
 from tests.pipeline.plan.site_errors import errors_in
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 TOPICS = {"aws": "$aws/things/{device}/shadow/update", "azure": "$iothub/twin"}
 both = pytest.mark.parametrize("cloud", TOPICS)

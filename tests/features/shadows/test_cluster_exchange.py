@@ -19,8 +19,8 @@ from gateway.cluster.api import (
     WatchRequest,
 )
 from gateway.config.load import check
+from gateway.core.crdt.replica import ReplicaUpdate, State
 from gateway.core.errors import GatewayError
-from gateway.core.replica import ReplicaUpdate, State
 from gateway.features.shadows import cluster
 from gateway.features.shadows.cluster import ClusterExchange
 from gateway.features.shadows.other_side import PeerSync, SavedSide

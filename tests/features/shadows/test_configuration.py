@@ -9,17 +9,17 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.core.conflict_resolution import BothChanged
-from gateway.core.replica import State
+from gateway.core.crdt.conflict_resolution import BothChanged
+from gateway.core.crdt.replica import State
 from gateway.disk.file_set import PENDING_CONFIRMATION, FileSet
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import configuration_change
 from gateway.features.shadows.configuration import SharedConfiguration, staged_files
 from gateway.features.shadows.messages import DesiredChange
 from gateway.features.shadows.other_side import PeerSync, SavedSide
-from gateway.pipeline.plan.config_dry_run import dry_run_config
 from gateway.pipeline.plan.kinds import kinds
-from tests.virtual_time import run
+from gateway.pipeline.plan.trial.config_dry_run import dry_run_config
+from tests.support.virtual_time import run
 
 SITE = "version: 1\ngateway: {name: gw}\ninclude: more/*.yaml\n"
 MORE = "scan: {fast: 1s}\n"

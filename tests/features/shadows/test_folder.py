@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 
 from examples.shadow import Shadow
-from gateway.core.conflict_resolution import BothChanged
-from gateway.core.replica import ReplicaUpdate, State
+from gateway.core.crdt.conflict_resolution import BothChanged
+from gateway.core.crdt.replica import ReplicaUpdate, State
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.shadows.folder import SharedFolder
 from gateway.features.shadows.messages import decode, encode_update
 from gateway.features.shadows.other_side import PeerSync, SavedSide
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 class Rig:

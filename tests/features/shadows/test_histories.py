@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import msgspec
 import pytest
 
-from gateway.core.replica import Replica, ReplicaUpdate, State
-from tests.seeds import seeds
+from gateway.core.crdt.replica import Replica, ReplicaUpdate, State
+from tests.support.seeds import seeds
 
 HISTORIES = 100  # per seed
 PATHS = [f"desired/{name}" for name in "abcdef"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 
-from gateway.core.replica import ReplicaUpdate, State
+from gateway.core.crdt.replica import ReplicaUpdate, State
 from gateway.features.shadows.messages import decode, encode_update
 from gateway.features.shadows.other_side import PeerSync, SavedSide
 

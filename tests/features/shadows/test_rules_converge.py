@@ -8,9 +8,9 @@ from typing import Any, get_args
 
 import pytest
 
-from gateway.core.conflict_resolution import BothChanged, is_equal_under_rule, read, read_all, write
-from gateway.core.replica import Replica, State
-from tests.seeds import seeds
+from gateway.core.crdt.conflict_resolution import BothChanged, is_equal_under_rule, read, read_all, write
+from gateway.core.crdt.replica import Replica, State
+from tests.support.seeds import seeds
 
 HISTORIES = 100  # per seed and rule
 PATH = "documents/steel"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.replica import ReplicaUpdate
+from gateway.core.crdt.replica import ReplicaUpdate
 from gateway.features.shadows.api import ShadowView
 from gateway.features.shadows.cli import _row
 from gateway.features.shadows.messages import decode, encode_update

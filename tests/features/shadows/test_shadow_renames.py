@@ -9,7 +9,7 @@ from gateway.pipeline.flow.image import Image
 from tests.config.editing.edit_rig import edit
 from tests.config.editing.edit_rig import operation as op
 from tests.features.shadows.sync_rig import SyncRig, compile_config
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 SITE = """version: 1
 gateway: {name: gw}

@@ -15,7 +15,7 @@ from tests.disk.faulty import FaultyFileSystem
 from tests.features.shadows.shadow_site import SITE
 from tests.features.shadows.sync_rig import SET_70, STATE, SyncRig, compile_config
 from tests.pipeline.flow.hub_rig import S
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def test_recent_desired_value_is_written_and_old_one_is_not(tmp_path: Path) -> None:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from gateway.core.crdt.replica import ReplicaUpdate, State
 from gateway.core.point import Point, ValueType
 from gateway.core.quality import GOOD
-from gateway.core.replica import ReplicaUpdate, State
 from gateway.features.shadows.messages import decode, encode_update
 from gateway.features.shadows.other_side import PeerSync, SavedSide
 from gateway.features.shadows.shadow import Shadow, SyncedTag

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from firmware_bridge.wire.cbor import DEPTH_MAX, CborError, decode, encode, map_entries
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 ROUND_TRIP_VECTORS = [
     ("00", 0), ("17", 23), ("1818", 24), ("1903e8", 1000), ("1b000000e8d4a51000", 10**12),

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from firmware_bridge.wire.serial_lines import LINE_BYTES, LINE_BYTES_MAX, LineReader, write_lines
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 ECHO = bytes.fromhex("0a00000600000100a1616462686f")  # version 2, write, "d": "ho"
 

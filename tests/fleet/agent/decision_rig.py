@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from gateway.fleet.agent.decisions import Situation, next_request, record_orders, updates_of
 from gateway.fleet.agent.memory import InboxContents, RolloutNotes
-from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.manifest import Manifest, Needs
 from gateway.fleet.report import Installed, Orders, Report, Update
 from gateway.fleet.rollout import Rollout, Window
 from gateway.fleet.trust.verified import Offer
+from gateway.fleet.updates.install_request import InstallerStatus, InstallRequest
 from tests.fleet.coordinated_fleet import CoordinatedFleet
 
 MONDAY_MS = 1_798_416_000_000  # 2026-12-28, 00:00 UTC

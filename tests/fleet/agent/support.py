@@ -17,14 +17,13 @@ from typing import Any, Self
 
 from gateway.aio.clock import SystemClock
 from gateway.core.clock import Clock
-from gateway.fleet.agent.fetching import Fetcher
+from gateway.fleet.agent.downloads.fetching import Fetcher
+from gateway.fleet.agent.downloads.swarm import Swarm
 from gateway.fleet.agent.jobs import Fetch, Gateway, JobState
 from gateway.fleet.agent.memory import read_record, write_record
-from gateway.fleet.agent.swarm import Swarm
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.identity import Identity
-from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.joining import join, read_identity
 from gateway.fleet.local_socket import LocalRequest, NotRunningError, send_request
 from gateway.fleet.locations import Locations
@@ -32,10 +31,11 @@ from gateway.fleet.manifest import Manifest
 from gateway.fleet.report import Installed, Phase, Update
 from gateway.fleet.rollout import Rollout
 from gateway.fleet.settings import FleetSettings
+from gateway.fleet.updates.install_request import InstallerStatus, InstallRequest
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import RunningServer
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 Fault = Callable[[BaseHTTPRequestHandler, bytes], bool]
 """A fault injector.

@@ -13,7 +13,6 @@ from gateway.fleet.agent.memory import InboxContents, Memory
 from gateway.fleet.agent.observed import observe
 from gateway.fleet.agent.reporting import stamp_report
 from gateway.fleet.agent.views import AgentView
-from gateway.fleet.install_request import InstallerStatus, InstallRequest, SuspendedJob, board_mark
 from gateway.fleet.report import (
     WAIT_S_MAX,
     WINDOW_WAIT_S_MAX,
@@ -26,9 +25,10 @@ from gateway.fleet.report import (
     Wait,
 )
 from gateway.fleet.trust.verified import Offer
-from tests.declared_limits import reaches
+from gateway.fleet.updates.install_request import InstallerStatus, InstallRequest, SuspendedJob, board_mark
 from tests.fleet.agent.decision_rig import MONDAY_MS, SUNDAYS, Case
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
+from tests.support.declared_limits import reaches
 
 STAGED = rollout(stages=("1", "all"))
 

@@ -24,7 +24,6 @@ from gateway.fleet.cli.group import fleet
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
 from gateway.fleet.errors import FleetError
-from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.joining import leave
 from gateway.fleet.manifest import Needs
 from gateway.fleet.report import SavedCopy
@@ -35,13 +34,14 @@ from gateway.fleet.stick.folder import update_folder
 from gateway.fleet.stick.reports import read_reports
 from gateway.fleet.trust.verified import Verified
 from gateway.fleet.trust.verify import verify
-from gateway.fleet.window_waiver import is_granted
+from gateway.fleet.updates.install_request import InstallerStatus, InstallRequest
+from gateway.fleet.updates.window_waiver import is_granted
 from tests.fleet import coordinated_fleet
 from tests.fleet.agent.support import JoinedGateway, WebServer, cut_after, noise, respond
 from tests.fleet.repositories import SignedRepository
-from tests.loaded_modules import assert_not_loaded, modules_loaded_by
+from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
+from tests.support.timeouts import within
 from tests.system.waiting import until
-from tests.timeouts import within
 
 MAPS = {"meter.yaml": b"tags: {}"}
 

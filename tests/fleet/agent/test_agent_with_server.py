@@ -11,11 +11,11 @@ import pytest
 from gateway.features.demo.ports import free_port
 from gateway.fleet.agent.upstream import certificate_end_ms
 from gateway.fleet.errors import SourceUnavailableError
-from gateway.fleet.install_request import InstallRequest
 from gateway.fleet.report import Report
 from gateway.fleet.rollout import Policy, Rollout
 from gateway.fleet.server.views import FleetView
 from gateway.fleet.settings import Address, ShareSettings
+from gateway.fleet.updates.install_request import InstallRequest
 from tests.fleet.agent.support import noise, paired_gateway
 from tests.fleet.server.servers import RunningServer
 from tests.system.waiting import LOOPBACK, until

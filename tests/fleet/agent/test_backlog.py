@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from gateway.features.documents.router import QueueStatus
+from gateway.features.documents.delivery.router import QueueStatus
 from gateway.features.documents.views import queue_view
 from gateway.fleet.agent.backlog import Component, RejectedMessages
 from gateway.fleet.agent.observation import Status, _condition_of

@@ -17,7 +17,6 @@ from gateway.fleet.agent.memory import write_record
 from gateway.fleet.agent.observation import Observer
 from gateway.fleet.cli.status import fetch_file, save_support_file
 from gateway.fleet.errors import FleetError
-from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.locations import Locations
@@ -26,6 +25,7 @@ from gateway.fleet.rollout import Policy
 from gateway.fleet.sent_files import SentFiles
 from gateway.fleet.server.views import FleetView
 from gateway.fleet.update_api import LoadedConfiguration
+from gateway.fleet.updates.install_request import InstallerStatus
 from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND, is_clock_behind
 from tests.fleet.agent.decision_rig import MONDAY_MS, SUNDAYS, Case
 from tests.fleet.agent.support import JoinedGateway, WebServer
@@ -33,9 +33,9 @@ from tests.fleet.coordinated_fleet import rollout
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import Pairing, RunningServer
+from tests.support.timeouts import scaled_timeout
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 INSTALLED = InstallerStatus(installed=(Installed(kind="configuration", name="site", version="2"),))
 

@@ -13,7 +13,7 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.control_socket import SOCKET, open_control_socket
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.config.load import check, load
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent.decisions import ClusterSeat
@@ -35,7 +35,7 @@ from tests.fleet.agent.support import JoinedGateway
 from tests.fleet.coordinated_fleet import SteppedClock
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import ServerClient
-from tests.peers import mosquitto
+from tests.support.peers import mosquitto
 from tests.system.conftest import background, make_gateway  # noqa: F401 - fixtures
 from tests.system.listeners import PahoListener
 from tests.system.waiting import LOOPBACK, Background, until

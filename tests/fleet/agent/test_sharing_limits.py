@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from gateway.features.demo.ports import free_port
-from gateway.fleet.agent import sharing
+from gateway.fleet.agent.downloads import sharing
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.settings import Address, ShareSettings
-from tests.declared_limits import reaches
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 
-@reaches("gateway.fleet.agent.sharing.CONNECTIONS_MAX")
+@reaches("gateway.fleet.agent.downloads.sharing.CONNECTIONS_MAX")
 def test_idle_connection_is_evicted_for_a_new_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sharing, "CONNECTIONS_MAX", 3)
     monkeypatch.setattr(sharing, "IDLE_TIMEOUT_S", 3600)

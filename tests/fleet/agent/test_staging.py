@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from msgspec.structs import replace
 
-from gateway.fleet.agent.fetch_plan import FetchPlan
+from gateway.fleet.agent.downloads.fetch_plan import FetchPlan
 from gateway.fleet.agent.memory import InboxContents, RolloutNotes
 from gateway.fleet.agent.staging import NetworkLink, Traffic
 from gateway.fleet.rollout import Window

@@ -13,12 +13,12 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from gateway.fleet.errors import NotPublishedError, UpdateRejectedError
-from tests.certificates import Authority
 from tests.fleet.agent.support import JoinedGateway, noise
 from tests.fleet.repositories import SignedRepository
-from tests.peers import require
+from tests.support.certificates import Authority
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 

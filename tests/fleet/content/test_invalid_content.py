@@ -20,8 +20,8 @@ from gateway.fleet.content.unpacking import needed_pieces, unpack
 from gateway.fleet.errors import NotPublishedError, UpdateRejectedError
 from gateway.fleet.manifest import Content
 from gateway.fleet.source import FolderSource
-from tests.declared_limits import reaches
 from tests.fleet.content.trees import files_in, make_folder, manifest_of, noise
+from tests.support.declared_limits import reaches
 
 DATA = b"hello"
 

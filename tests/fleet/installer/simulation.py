@@ -16,11 +16,11 @@ from gateway.change.snapshot import GatewaySnapshot, Probing, UplinkSnapshot
 from gateway.change.startup import prepare_start
 from gateway.config.load import check
 from gateway.core.firmware import FirmwareOrder, FirmwareState
+from gateway.fleet.host.running_gateway import GatewayRequestError
 from gateway.fleet.installer.check import CheckRequest, CheckResult, run_check
 from gateway.fleet.installer.checker import Checker
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
-from gateway.fleet.installer.running_gateway import GatewayRequestError
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Kind
 from gateway.fleet.releases import launcher

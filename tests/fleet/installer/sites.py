@@ -9,12 +9,12 @@ from typing import Any
 import msgspec
 
 from gateway.fleet.identity import Identity
-from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.joining import join
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy
+from gateway.fleet.updates.install_request import InstallerStatus, InstallRequest
 from tests.firmware_bridge.agent_rig import run_imgtool
 from tests.fleet.repositories import Files, SignedRepository
 

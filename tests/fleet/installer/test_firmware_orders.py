@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from firmware_bridge.mcuboot import read_image
-from gateway.config.zones import load_zone
+from gateway.config.keys.zones import load_zone
 from gateway.fleet.rollout import Window
 from gateway.fleet.schedule import next_opening
 from tests.firmware_bridge.model_board import ModelBoard

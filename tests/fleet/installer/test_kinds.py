@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.config.document_maps import DocumentMaps
+from gateway.config.mapfiles.document_maps import DocumentMaps
 from gateway.disk.file_set import FileSet
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import configuration_change

@@ -33,10 +33,10 @@ from tests.fleet.installer.sites import MAP, ImageMaker, JoinedSite
 from tests.fleet.installer.update_rig import config, start
 from tests.fleet.releases.packages import SERIES, write_release
 from tests.fleet.repositories import SignedRepository
+from tests.support.timeouts import scaled_timeout
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 __all__ = ["config"]  # fixtures
 

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from gateway.disk.filesystem import RealFileSystem
-from gateway.fleet import window_waiver
 from gateway.fleet.installer.installer import InstallerBusyError
 from gateway.fleet.joining import read_identity
 from gateway.fleet.manifest import Needs
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy, Window
+from gateway.fleet.updates import window_waiver
 from tests.fleet.installer.simulation import MINUTE, NOW_MS, SimulatedSite, configuration, device
 from tests.fleet.installer.sites import MAP
 from tests.fleet.installer.update_rig import MAPS

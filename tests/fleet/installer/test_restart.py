@@ -6,8 +6,8 @@ import pytest
 
 from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import FleetError
-from gateway.fleet.installer import running_gateway
-from gateway.fleet.installer.running_gateway import RunningGateway
+from gateway.fleet.host import running_gateway
+from gateway.fleet.host.running_gateway import RunningGateway
 from gateway.fleet.locations import Locations
 
 DROPPED = "Failed to restart edge-gateway.service: Transport endpoint is not connected"

@@ -8,7 +8,7 @@ from firmware_bridge.mcuboot import read_image
 from gateway.fleet.agent.decisions import Situation, next_request, updates_of
 from gateway.fleet.agent.memory import RolloutNotes
 from gateway.fleet.agent.observed import observe
-from gateway.fleet.installer.running_gateway import RouteNotFoundError
+from gateway.fleet.host.running_gateway import RouteNotFoundError
 from gateway.fleet.report import Report
 from tests.firmware_bridge.model_board import ModelBoard
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout

@@ -10,7 +10,7 @@ import pytest
 
 from tests.fleet.installer.simulation import SimulatedSite, configuration
 from tests.fleet.installer.sites import MAP, ImageMaker
-from tests.peers import mosquitto
+from tests.support.peers import mosquitto
 from tests.system.life_rig import site as configuration_of
 from tests.system.plant import Plant
 from tests.system.process import Gateway

@@ -11,14 +11,14 @@ from types import SimpleNamespace
 
 from greenlet import getcurrent, greenlet
 
-from gateway.fleet import window_waiver
 from gateway.fleet.agent import decisions, observed, requests
 from gateway.fleet.agent.memory import InboxContents, Memory, RolloutNotes
 from gateway.fleet.agent.reporting import stamp_report
+from gateway.fleet.host.record import Record
 from gateway.fleet.installer import firmware_update, installer, progress
-from gateway.fleet.installer.record import Record
 from gateway.fleet.installer.steps import Steps
 from gateway.fleet.report import FAILURES, Report, has_changed
+from gateway.fleet.updates import window_waiver
 from tests.fleet.model import laws
 from tests.fleet.model.plant import BOARD, FileUpdate, Plant
 

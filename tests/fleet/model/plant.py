@@ -14,11 +14,11 @@ import msgspec
 
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.fleet.errors import SourceUnavailableError
+from gateway.fleet.host.record import Side, Switch
+from gateway.fleet.host.running_gateway import RouteNotFoundError
 from gateway.fleet.installer.check import Board, CheckResult
 from gateway.fleet.installer.checker import raise_on_errors
 from gateway.fleet.installer.kind import UpdateHandler
-from gateway.fleet.installer.record import Side, Switch
-from gateway.fleet.installer.running_gateway import RouteNotFoundError
 from tests.firmware_bridge.model_board import ModelBoard
 
 FACTORY = "0"  # the version of each slot on a new machine

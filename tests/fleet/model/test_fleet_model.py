@@ -11,9 +11,9 @@ from gateway.fleet.agent.situation import Situation
 from gateway.fleet.errors import FleetError
 from gateway.fleet.installer import joint_check, steps
 from gateway.fleet.server import attention
-from gateway.fleet.server.rollout_records import RolloutRecord
+from gateway.fleet.server.storage.rollout_records import RolloutRecord
 from tests.fleet.model.campaign import run_seed
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.simulation
 

@@ -15,7 +15,7 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.releases import launcher
 from gateway.fleet.releases.releases import Releases
 from tests.fleet.releases.packages import SERIES, write_release
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 MODULES = f"lib/python{SERIES}/site-packages"
 

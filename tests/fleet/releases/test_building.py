@@ -14,8 +14,8 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Needs
 from gateway.fleet.releases import building
 from gateway.fleet.releases.building import describe_driver, describe_release
-from tests.declared_limits import reaches
 from tests.fleet.releases.packages import SERIES, write_release, write_wheel
+from tests.support.declared_limits import reaches
 
 CONTROL = (
     "Package: edge-gateway\nVersion: 2\nArchitecture: all\nMaintainer: M <m@localhost>\nDescription: d\n"

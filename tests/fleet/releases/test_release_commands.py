@@ -7,9 +7,9 @@ import sys
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.service_install import CommandOutput, HostSystem
-from gateway.cli.service_status import service_report
-from gateway.config.installing import install_instructions
+from gateway.cli.services.service_install import CommandOutput, HostSystem
+from gateway.cli.services.service_status import service_report
+from gateway.config.plugins.installing import install_instructions
 from gateway.fleet.cli import releases as commands
 from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.releases import launcher, releases

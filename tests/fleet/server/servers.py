@@ -36,9 +36,9 @@ from gateway.fleet.server.process import ServerProcess
 from gateway.fleet.server.server_view import ServerView
 from gateway.fleet.settings import Address, ServerSettings
 from tests.fleet.repositories import SignedRepository
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, ROOT, Background, until
-from tests.timeouts import scaled_timeout
 
 TICK_S = 0.05
 

@@ -32,14 +32,14 @@ from gateway.fleet.pairing.token import (
     token_id,
 )
 from gateway.fleet.server import tokens
-from gateway.fleet.server.file_records import FileRecords
+from gateway.fleet.server.storage.file_records import FileRecords
 from gateway.fleet.server.token_revocation import revoke_enrolment_tokens
 from gateway.fleet.server.token_views import LIFE_S_MAX, USES_MAX
 from gateway.fleet.trust.verify import trusted_root
-from tests.declared_limits import reaches
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.enrolment_rig import create, list_tokens, run
 from tests.fleet.server.servers import HttpReply, RunningServer, new_gateway
+from tests.support.declared_limits import reaches
 
 
 def audit(server: RunningServer) -> list[tuple[str, str]]:

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from gateway.aio.http.server_session import BadRequestError
 from gateway.fleet.server.http_messages import HEAD_BYTES_MAX, FleetSession, Request
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 POST = b"POST /v1/check-in?a=b HTTP/1.1\r\nHost: a\r\nContent-LENGTH:\t2 \r\nX: 1\r\nx: 2\r\n\r\n{}"
 

@@ -21,12 +21,12 @@ from gateway.fleet.pairing.tls import fleet_context
 from gateway.fleet.server import routes
 from gateway.fleet.server.authority import DAY_S, Authority, parse_subject
 from gateway.fleet.server.https import Limits
-from tests.declared_limits import reaches
-from tests.descriptors import open_descriptors
 from tests.fleet.server.servers import RunningServer, anonymous_context
-from tests.peers import require
+from tests.support.declared_limits import reaches
+from tests.support.descriptors import open_descriptors
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 TIMESTAMP = "/metadata/timestamp.json"
 PIECE = "/pieces/ab/abcdef"

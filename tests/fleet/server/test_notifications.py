@@ -22,11 +22,11 @@ from gateway.fleet.rollout import Policy
 from gateway.fleet.server import service, webhooks
 from gateway.fleet.settings import Address, ProxySettings, WebhookSettings
 from tests.fleet.server.servers import TICK_S, RunningServer, ShiftedClock
-from tests.loaded_modules import assert_not_loaded, modules_loaded_by
-from tests.peers import require
+from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
+from tests.support.tinyproxy import tinyproxy
 from tests.system.waiting import LOOPBACK, ROOT, Background, until
-from tests.timeouts import scaled_timeout
-from tests.tinyproxy import tinyproxy
 
 KEY = bytes(range(32))
 MAPS = {"meter.yaml": "a"}

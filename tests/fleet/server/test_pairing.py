@@ -29,7 +29,7 @@ from gateway.fleet.pairing.exchange import (
     GatewaySide,
     PairingProofError,
 )
-from gateway.fleet.server import pairings
+from gateway.fleet.server.enrolling import pairings
 from gateway.fleet.trust.verify import trusted_root
 from tests.fleet.server.servers import RunningServer, new_gateway
 from tests.system.waiting import LOOPBACK, until

@@ -9,9 +9,9 @@ import pytest
 
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing import connection
-from tests.declared_limits import reaches
 from tests.fleet.server.servers import anonymous_context
-from tests.misbehaving_server import endless, serving
+from tests.support.declared_limits import reaches
+from tests.support.misbehaving_server import endless, serving
 
 
 @reaches("gateway.fleet.pairing.connection.UNAUTHENTICATED_TIMEOUT_S")

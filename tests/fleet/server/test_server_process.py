@@ -20,8 +20,8 @@ from gateway.fleet.server.process import ServerProcess
 from gateway.fleet.settings import Address
 from gateway.fleet.stick.reports import member_fingerprint, write_report
 from tests.fleet.server.servers import RunningServer, new_gateway
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 MAPS = {"meter.yaml": "a"}
 ONE_FIRST = Policy(stages=("1", "all"))

@@ -7,12 +7,12 @@ import msgspec
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
 from gateway.fleet.identity import Identity
-from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.joining import join
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Installed, Report
 from gateway.fleet.source import FolderSource
 from gateway.fleet.trust.verify import verify
+from gateway.fleet.updates.install_request import InstallerStatus
 from tests.fleet.content.trees import files_in
 
 

@@ -22,7 +22,7 @@ from gateway.fleet.stick.relay import readable_by_agent
 from tests.fleet.content.trees import files_in, noise
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.stick.sticks import OfflineGateway
-from tests.peers import require
+from tests.support.peers import require
 
 OLD = {"meter.yaml": noise(1, 60_000), "valve.yaml": noise(2, 60_000)}
 NEW = OLD | {"meter.yaml": OLD["meter.yaml"] + b"scale: 10\n"}

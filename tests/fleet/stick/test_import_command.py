@@ -23,9 +23,9 @@ from tests.fleet.installer.update_rig import (
     config,  # noqa: F401 - a fixture
     start,
 )
+from tests.support.timeouts import scaled_timeout
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(400)]
 

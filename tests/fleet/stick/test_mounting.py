@@ -11,7 +11,7 @@ import pytest
 
 from gateway.fleet.settings import FleetSettings
 from gateway.fleet.stick.mounting import BlockDevice, mount_stick, reason_to_ignore
-from tests.peers import require
+from tests.support.peers import require
 
 STICKS = Path("/media/edge-gateway")
 SYSTEMD = Path(__file__).parents[3] / "systemd"

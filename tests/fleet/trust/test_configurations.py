@@ -12,8 +12,8 @@ import zstandard
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.config.reader import read
-from gateway.config.tree import to_python
+from gateway.config.parsing.reader import read
+from gateway.config.parsing.tree import to_python
 from gateway.fleet.content.pieces import read_piece
 from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.repository.configurations import read_members
@@ -28,7 +28,7 @@ from gateway.fleet.trust.configurations import (
 )
 from tests.fleet.server.servers import RunningServer
 from tests.fleet.trust.engineers import MAP, Engineer
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 SITE = """\
 version: 1

@@ -19,8 +19,8 @@ from gateway.fleet.trust.configurations import open_configuration
 from gateway.fleet.trust.verify import trusted_root
 from tests.fleet.trust.engineers import MAP, Engineer
 from tests.fleet.trust.gateways import DAY_MS
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "fleet-repository.md").read_text()

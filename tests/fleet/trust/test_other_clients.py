@@ -21,7 +21,7 @@ from gateway.fleet.source import FolderSource
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.trust.gateways import METER, TrustingGateway
 from tests.fleet.trust.web_servers import serving
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 TARGETS = ("groups/plants.json", "maps/meters/1.4~rc1/any.json")
 

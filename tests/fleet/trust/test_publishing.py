@@ -27,7 +27,7 @@ from tests.fleet.releases.packages import write_release, write_wheel
 from tests.fleet.trust.engineers import MAP, Engineer
 from tests.fleet.trust.forgery import Forger
 from tests.fleet.trust.gateways import DAY_MS, METER, TrustingGateway, date_ms, files_in
-from tests.peers import require
+from tests.support.peers import require
 
 
 def test_private_keys_are_never_stored_in_the_repository(engineer):

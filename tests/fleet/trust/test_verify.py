@@ -15,7 +15,7 @@ from gateway.fleet.source import FolderSource
 from gateway.fleet.trust.verify import reset_trust, trusted_root
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.trust.gateways import DAY_MS, METER, TODAY_MS, TrustingGateway, date_ms
-from tests.loaded_modules import assert_not_loaded, modules_loaded_by
+from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
 
 
 class CountingSource(FolderSource):

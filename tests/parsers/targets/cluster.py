@@ -11,16 +11,16 @@ from typing import Any
 import msgspec
 
 from gateway.api.management import wire as management
+from gateway.cluster.state.store import Store
 from gateway.cluster.storage.sites.changes.messages import Changed, decode_units, encode_units
 from gateway.cluster.storage.sites.wire import frames as site_frames
 from gateway.cluster.storage.sites.wire import line_session
-from gateway.cluster.store import Store
 from gateway.cluster.subscriptions import Subscriptions
 from gateway.cluster.wire import caching, commands, frames, history
 from gateway.cluster.wire.client import ClientSession
 from gateway.cluster.wire.sessions import Receiver, Sender
 from gateway.config.editing.document import EditError
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError, InvariantError, RemoteProtocolError
 from gateway.features.redundancy import partner
 from gateway.features.redundancy.backlog import report

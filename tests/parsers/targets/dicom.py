@@ -9,7 +9,7 @@ from drivers.dicom.documents import KIND
 from drivers.dicom.validation import validate
 from drivers.dicom.wire import association, dataset
 from drivers.dicom.wire.names import is_name_match
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 from tests.parsers.entry import SEPARATOR, Entry, join_chunks, text
 
 COVERS = ("drivers/dicom/wire", "drivers/dicom/documents.py", "drivers/dicom/editing")

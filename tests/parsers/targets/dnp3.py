@@ -14,9 +14,9 @@ from drivers.dnp3.wire.describe import describe_fragment, describe_frame
 from drivers.dnp3.wire.layouts import LAYOUTS
 from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.outstation import OutstationSession
-from drivers.dnp3.wire.secure_master import SecureMasterSession
-from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
-from drivers.dnp3.wire.security_settings import SecuritySettings
+from drivers.dnp3.wire.secure.secure_master import SecureMasterSession
+from drivers.dnp3.wire.secure.secure_outstation import SecureOutstationSession
+from drivers.dnp3.wire.secure.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Function
 from gateway.core.errors import RemoteProtocolError
 from tests.drivers.dnp3.pair import LATCH, USER, Pair

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from drivers.fhir.documents import KIND as FHIR
 from drivers.hl7.documents import KIND as HL7
-from gateway.core.document_editing import Content, EditableKind
-from gateway.pipeline.translate.json_document import KIND as JSON
+from gateway.core.documents.document_editing import Content, EditableKind
+from gateway.pipeline.translate.documents.json_document import KIND as JSON
 from tests.parsers.entry import Entry
 
 COVERS = ("drivers/hl7/editing", "drivers/fhir/editing", "gateway/pipeline/translate/json_editing")

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from drivers.hl7.documents import KIND
 from gateway.config.document_edits import Lookup, TimeConversion
-from gateway.core.document_editing import Content
-from gateway.core.regular_expression import RegularExpression
-from gateway.features.documents.lookup_tables import read_lookup_table
+from gateway.core.documents.document_editing import Content
+from gateway.core.matching.regular_expression import RegularExpression
+from gateway.features.documents.checks.lookup_tables import read_lookup_table
 from gateway.pipeline.edit.templates import compile_template
 from gateway.pipeline.edit.times import TimeConverter
 from tests.parsers.entry import Entry, text
 
 COVERS = (
-    "gateway/features/documents/lookup_tables.py",
-    "gateway/core/regular_expression.py",
+    "gateway/features/documents/checks/lookup_tables.py",
+    "gateway/core/matching/regular_expression.py",
     "gateway/pipeline/edit/times.py",
     "gateway/pipeline/edit/templates.py",
 )

@@ -16,9 +16,9 @@ import zstandard
 from msgspec.json import encode
 
 from gateway.aio.http.server_session import BadRequestError
-from gateway.core.decoding import DECODE_ERRORS
-from gateway.fleet.agent.shared_metadata import SharedMetadata
-from gateway.fleet.agent.swarm import Claim, Claims, usable_neighbours
+from gateway.core.encoding.decoding import DECODE_ERRORS
+from gateway.fleet.agent.downloads.shared_metadata import SharedMetadata
+from gateway.fleet.agent.downloads.swarm import Claim, Claims, usable_neighbours
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.content import tree
 from gateway.fleet.content.recipe import Bundle, Extent, Recipe, read_recipe
@@ -36,8 +36,8 @@ from gateway.fleet.pairing.exchange import (
 from gateway.fleet.pairing.token import EnrolmentToken, format_token, parse_token
 from gateway.fleet.report import ClusterPresence, Installed, Orders, Permit, Report, Update
 from gateway.fleet.rollout import GroupPlan, ManifestReference, Window, plan_path
+from gateway.fleet.server.enrolling.pairings import Pairings
 from gateway.fleet.server.http_messages import FleetSession
-from gateway.fleet.server.pairings import Pairings
 from gateway.fleet.trust.configurations import open_configuration, pack_configuration
 from gateway.fleet.trust.offers import read_offers
 from tests.fleet.coordinated_fleet import CoordinatedFleet, SteppedClock, rollout

@@ -7,11 +7,11 @@ import asyncio
 from drivers.fhir.server.http_session import Response, ServerSession
 from gateway.aio.http.client_session import ClientSession
 from gateway.aio.http.server_session import BadRequestError
-from gateway.aio.threads import Worker
-from gateway.api.http_connection import HttpConnection
-from gateway.config import time_parsing
-from gateway.core.admission import ConnectionTable
+from gateway.aio.tasks.threads import Worker
+from gateway.api.web.http_connection import HttpConnection
+from gateway.config.keys import time_parsing
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.health.admission import ConnectionTable
 from gateway.fleet.server.http_messages import FleetSession
 from tests.api.fake_source import FakeSource
 from tests.api.v1_rig import status_router
@@ -19,7 +19,7 @@ from tests.api.web_rig import _Wire
 from tests.parsers.entry import Entry, drive, join_chunks, split_chunks, text
 
 COVERS = (
-    "gateway/api/http_connection.py",
+    "gateway/api/web/http_connection.py",
     "gateway/fleet/server/http_messages.py",
     "drivers/fhir/server/http_session.py",
     "gateway/aio/http/client_session.py",

@@ -13,7 +13,7 @@ from drivers.logix.writing import write
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
 from tests.drivers.logix.logix_rig import Cable, connected, reader, variable
 from tests.parsers.entry import Entry, join_chunks, split_chunks
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 MODULES = "access catalog client packets scanning transport variable"
 COVERS = ("drivers/logix/wire", *(f"drivers/logix/{name}.py" for name in MODULES.split()))

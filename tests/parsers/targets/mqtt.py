@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from functools import partial
 
-from gateway.client.mqtt.wire import packets as p
-from gateway.client.mqtt.wire.decode import decode
-from gateway.client.mqtt.wire.encode import encode
-from gateway.client.mqtt.wire.properties import Properties
-from gateway.client.mqtt.wire.session import ClientSession
-from gateway.client.mqtt.wire.settings import Settings
-from gateway.client.mqtt.wire.terms import PacketType, Version
 from gateway.core.errors import RemoteProtocolError
-from tests.client.mqtt.wire.session_rig import busy
+from gateway.kit.mqtt.wire import packets as p
+from gateway.kit.mqtt.wire.decode import decode
+from gateway.kit.mqtt.wire.encode import encode
+from gateway.kit.mqtt.wire.properties import Properties
+from gateway.kit.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.mqtt.wire.terms import PacketType, Version
+from tests.kit.mqtt.wire.session_rig import busy
 from tests.parsers.entry import Entry, drive, join_chunks, split_chunks
 
-COVERS = ("gateway/client/mqtt/wire",)
+COVERS = ("gateway/kit/mqtt/wire",)
 
 
 def _traffic(version: Version) -> list[bytes]:

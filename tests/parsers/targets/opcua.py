@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from drivers.opcua import structures
-from drivers.opcua.client.custom_types import Shape, StructureField, StructureType
-from drivers.opcua.client.type_dictionary import TypeName, build_structure, parse_dictionary
-from drivers.opcua.client.values import to_tag_value
+from drivers.opcua.client.datatypes.custom_types import Shape, StructureField, StructureType
+from drivers.opcua.client.datatypes.type_dictionary import TypeName, build_structure, parse_dictionary
+from drivers.opcua.client.datatypes.values import to_tag_value
 from drivers.opcua.client_channel import ClientChannel, Security
 from drivers.opcua.index_range import apply_ranges, parse_ranges
 from drivers.opcua.wire.chunks import Acknowledge, Sizes, error_message, format_error
@@ -18,7 +18,11 @@ from tests.drivers.opcua.scripted_client import talk
 from tests.parsers import opcua_session
 from tests.parsers.entry import Entry, drive, join_chunks, split_chunks, text
 
-COVERS = ("drivers/opcua/wire", "drivers/opcua/channel.py", "drivers/opcua/client/type_dictionary.py")
+COVERS = (
+    "drivers/opcua/wire",
+    "drivers/opcua/channel.py",
+    "drivers/opcua/client/datatypes/type_dictionary.py",
+)
 DICTIONARY = b"""<o:TypeDictionary xmlns:o="http://opcfoundation.org/BinarySchema/"
  xmlns:t="urn:t" TargetNamespace="urn:t">
 <o:EnumeratedType Name="E" LengthInBits="32"><o:EnumeratedValue Name="On" Value="1"/></o:EnumeratedType>

@@ -12,7 +12,7 @@ import msgpack
 from gateway.cluster.storage.applications.tokens import Claims, InvalidTokenError, sign
 from gateway.cluster.storage.generated import storage_service_pb2 as storage
 from gateway.cluster.storage.http import message_pack
-from gateway.core.jwt import base64url
+from gateway.core.encoding.jwt import base64url
 from gateway.features.shadows import messages as shadows
 from gateway.pipeline.translate.payload import Format
 from tests.cluster.storage.applications.application_rig import CLAIMS, KEY, verify_token
@@ -20,7 +20,7 @@ from tests.parsers.entry import SEPARATOR, Entry, join_chunks, text
 from tests.pipeline.translate.command_rig import MAPS, TAGS, parse
 
 COVERS = (
-    "gateway/pipeline/translate/command.py",
+    "gateway/pipeline/translate/commands/command.py",
     "gateway/features/shadows/messages.py",
     "gateway/cluster/storage/applications/tokens.py",
     "gateway/cluster/storage/http/message_pack.py",

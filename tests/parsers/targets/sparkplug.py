@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from gateway.client.sparkplug.wire import payload as p
-from gateway.client.sparkplug.wire.commands import DATATYPES, read_commands, read_state
-from gateway.config.native_key import NAMED_TYPES, carrier_type
+from gateway.config.keys.native_key import NAMED_TYPES, carrier_type
 from gateway.core.dates import format_date, parse_date_ns
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Point
+from gateway.kit.sparkplug.wire import payload as p
+from gateway.kit.sparkplug.wire.commands import DATATYPES, read_commands, read_state
 from tests.parsers.entry import Entry
 
-COVERS = ("gateway/client/sparkplug/wire",)
+COVERS = ("gateway/kit/sparkplug/wire",)
 POINTS = [Point(device="d", tag="t", type=kind, writable=True) for kind in DATATYPES]
 POINTS += [Point(device="d", tag="t", type=carrier_type(kind), native=kind) for kind in NAMED_TYPES.values()]
 TABLE = p.DataSet(

@@ -10,7 +10,7 @@ from drivers.modbus.sunspec.discovery import discover
 from gateway.core.errors import ConfigError
 from tests.drivers.modbus.sunspec_devices import chain, model
 from tests.parsers.entry import Entry
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 COVERS = ("drivers/modbus/sunspec",)
 DEFINITIONS = load_definitions()

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from drivers.text.lines import LineSession
 from drivers.text.models import TextLink
-from gateway.client.messages.items import ItemReader
-from gateway.client.messages.listing import leaves
-from gateway.client.messages.models import MessageTag, QualityField
-from gateway.client.messages.paths import ABSENT, find
-from gateway.client.messages.payloads import PayloadError, decode_payload
-from gateway.client.messages.text_fields import TextFields
+from gateway.kit.messages.items import ItemReader
+from gateway.kit.messages.listing import leaves
+from gateway.kit.messages.models import MessageTag, QualityField
+from gateway.kit.messages.paths import ABSENT, find
+from gateway.kit.messages.payloads import PayloadError, decode_payload
+from gateway.kit.messages.text_fields import TextFields
 from tests.parsers.entry import SEPARATOR, Entry
 
 COVERS = (
     "drivers/text/lines.py",
-    "gateway/client/messages/text_fields.py",
-    "gateway/client/messages/items.py",
+    "gateway/kit/messages/text_fields.py",
+    "gateway/kit/messages/items.py",
 )
 LINKS = [
     TextLink.model_validate({"driver": "text", "port": "/dev/x", "max_line": 20} | keys)

@@ -9,8 +9,8 @@ from gateway.core.point import Value
 from gateway.core.role import Role
 from gateway.pipeline.bridges.bridged_commands import BridgedCommandService
 from gateway.pipeline.bridges.route import InverseMapping
-from gateway.pipeline.translate.command import RejectedCommand
-from tests.virtual_time import run
+from gateway.pipeline.translate.commands.command import RejectedCommand
+from tests.support.virtual_time import run
 
 
 class Commands:

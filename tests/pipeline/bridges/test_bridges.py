@@ -21,8 +21,8 @@ from gateway.pipeline.bridges.comparison import TRIES_MAX
 from gateway.pipeline.bridges.loop_detector import SUSPECT_AFTER
 from gateway.pipeline.bridges.route import Bridge, Restore, Route
 from tests.aio.memory import LoopClock
-from tests.declared_limits import reaches
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 S = 1_000_000_000
 

@@ -10,7 +10,7 @@ from gateway.config.load import check, load
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.command import Command, CommandResult, Outcome
-from gateway.core.layout_index import LayoutIndex
+from gateway.core.matching.layout_index import LayoutIndex
 from gateway.features.explain.downstream import downstream_steps
 from gateway.pipeline.bridges.active_route import EDGES_MAX
 from gateway.pipeline.bridges.bridges import Bridges
@@ -21,8 +21,8 @@ from gateway.pipeline.plan.bridges import compile_bridges
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.aio.memory import LoopClock
-from tests.declared_limits import reaches
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 LOST = q.BAD | q.COMM_LOST
 SITE = """

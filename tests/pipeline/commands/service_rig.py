@@ -8,18 +8,18 @@ import tempfile
 from functools import cache, wraps
 from pathlib import Path
 
-from gateway.client.mqtt.wire.events import Message
-from gateway.client.sparkplug.wire.commands import read_commands
-from gateway.client.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
 from gateway.config.load import load
 from gateway.core.command import Arrival, Outcome, RefusalCause
+from gateway.kit.mqtt.wire.events import Message
+from gateway.kit.sparkplug.wire.commands import read_commands
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.sparkplug.metric_commands import MetricCommands
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, WALL, LoopClock, Site
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 SITE = """
 version: 1

@@ -13,7 +13,7 @@ from concurrent.futures import Future
 from pathlib import Path
 
 from tests.runtime.virtual_site import SiteEnvironment, VirtualSite
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 SET_POINT = '      sp: {at: "hr:3", type: uint16, write: {min: 0, max: 100, verify: none}}\n'
 RULE = 'commands: [{uplink: broker, topic: "set/{device}/{tag}", reply: "ack/{device}/{tag}"}]\n'

@@ -10,15 +10,15 @@ from unittest import mock
 
 from gateway.aio.clock import SystemClock
 from gateway.core.command import CommandResult, Outcome, Policy, RefusalCause
-from gateway.core.duty import OutputGate
+from gateway.core.pair.duty import OutputGate
 from gateway.core.role import Role
 from gateway.pipeline.commands.checks import Rejection, rejection
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.execution import Progress
 from gateway.pipeline.commands.rules import CompiledRule
 from gateway.pipeline.commands.submissions import IN_FLIGHT_MAX, IN_FLIGHT_WITH_REJECTED_MAX
-from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
-from tests.virtual_time import run
+from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
+from tests.support.virtual_time import run
 
 
 class Gate:

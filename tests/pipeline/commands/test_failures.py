@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from gateway.pipeline.commands.failures import LOGGED_MAX, RECENT_MAX
-from gateway.pipeline.plan.dead_ends import dead_ends
-from tests.declared_limits import reaches
+from gateway.pipeline.plan.advice.dead_ends import dead_ends
 from tests.pipeline.commands.service_rig import Service, compiled_site, in_virtual_time
+from tests.support.declared_limits import reaches
 
 
 @pytest.mark.parametrize("write_s", [0.3, 0.55, 0.6, 0.7, 4])

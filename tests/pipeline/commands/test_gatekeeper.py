@@ -14,7 +14,7 @@ from gateway.core.point import Point, Value, ValueType
 from gateway.core.role import Role
 from gateway.pipeline.commands.audit import INTERRUPTED
 from gateway.pipeline.commands.checks import Writable
-from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, WALL, Site
 
 TTL = Policy(ttl_ns=5 * SECOND)

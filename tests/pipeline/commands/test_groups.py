@@ -9,9 +9,9 @@ import pytest
 
 from gateway.core.command import Assignment, Outcome, RefusalCause
 from gateway.core.role import Role
-from gateway.pipeline.translate.command_group import VALUES_MAX
-from tests.declared_limits import reaches
+from gateway.pipeline.translate.commands.command_group import VALUES_MAX
 from tests.pipeline.commands.service_rig import Service, in_virtual_time
+from tests.support.declared_limits import reaches
 
 BAKE = [("sp", 180), ("speed", 3), ("start", True)]
 
@@ -112,7 +112,7 @@ async def test_later_commands_neither_overtake_nor_replace_a_value():
     assert not service.failures
 
 
-@reaches("gateway.pipeline.translate.command_group.VALUES_MAX")
+@reaches("gateway.pipeline.translate.commands.command_group.VALUES_MAX")
 @pytest.mark.parametrize(
     "values",
     [

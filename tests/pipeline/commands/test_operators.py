@@ -30,7 +30,7 @@ from gateway.pipeline.views.interventions import InterventionList, OverrideReque
 from tests.api.fake_source import FakeSource
 from tests.api.v1_rig import http_server
 from tests.pipeline.flow.hub_rig import Rig, S, stream
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 SUBSTITUTED_QUALITY = UNCERTAIN | SUBSTITUTED
 POINTS = (

@@ -14,10 +14,10 @@ from gateway.core.point import Point, Value, ValueType
 from gateway.pipeline.commands.audit import NEVER_SENT
 from gateway.pipeline.commands.checks import Queue, Writable
 from gateway.pipeline.commands.point_queue import WAITING_MAX
-from gateway.pipeline.translate.command import ParsedCommand
-from tests.declared_limits import reaches
+from gateway.pipeline.translate.commands.command import ParsedCommand
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, LoopClock, Site
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 
 class SlowPlant(Site):

@@ -6,15 +6,15 @@ from importlib import import_module
 
 import pytest
 
-from drivers.modbus.write_targets import WriteTargets
+from drivers.modbus.polling.write_targets import WriteTargets
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Outcome
 from gateway.pipeline.commands.writables import Writables
 from gateway.pipeline.flow.scaled_target import ScaledTarget
-from gateway.pipeline.plan.expressions import compile_expressions
+from gateway.pipeline.plan.calculated.expressions import compile_expressions
 from gateway.pipeline.plan.kinds import kinds
-from tests.client.recording_sink import RecordingSink
+from tests.kit.recording_sink import RecordingSink
 from tests.pipeline.commands.gatekeeper_rig import Site
 
 LIMITS = {"min": -16, "max": 16}

@@ -14,10 +14,10 @@ from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Value
 from gateway.pipeline.commands.selections import CANCEL_S, SELECTION_NS, SELECTIONS_MAX
 from gateway.pipeline.flow.scaled_target import ScaledTarget
-from gateway.pipeline.translate.command import ParsedCommand
-from tests.declared_limits import reaches
+from gateway.pipeline.translate.commands.command import ParsedCommand
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, LoopClock, Route, Site
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 
 class Selecting(Route):

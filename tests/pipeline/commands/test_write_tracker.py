@@ -16,8 +16,8 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
 from tests.drivers.s7.memory_plc import MemoryPlc
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import now_ns, run
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import now_ns, run
 
 SITE = """
 version: 1

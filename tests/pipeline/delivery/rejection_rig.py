@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from gateway.client.mqtt.wire.terms import Version
-from gateway.runtime.uplink_health import pending_work
+from gateway.kit.mqtt.wire.terms import Version
+from gateway.runtime.connections.uplink_health import pending_work
 from tests.uplink.mqtt.strict_broker import Strict, scan, site
 
 

@@ -9,11 +9,11 @@ import re
 
 import pytest
 
-from gateway.core.accounting import DropReason
+from gateway.core.health.accounting import DropReason
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.peers.broker import BrokerConnection
+from tests.support.virtual_time import run
 from tests.system.waiting import ROOT
-from tests.virtual_time import run
 
 DEVICE = """
 version: 1

@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from gateway.config.slow_lines import Budget
+from gateway.config.keys.slow_lines import Budget
 from gateway.pipeline.delivery.budget import BudgetMeter, bounds_ns
 from gateway.pipeline.delivery.throttling import ThrottlingLevel
 

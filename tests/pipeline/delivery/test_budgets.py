@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from types import SimpleNamespace
 
-from gateway.config.slow_lines import Budget
+from gateway.config.keys.slow_lines import Budget
 from gateway.core.driver import LinkState
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery.budgets import Budgets

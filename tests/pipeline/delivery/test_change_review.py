@@ -14,8 +14,8 @@ from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.receivers import receiver_of
 from gateway.runtime.runtime import Gateway
-from tests.dead_port import dead_port
-from tests.timeouts import scaled_timeout
+from tests.support.dead_port import dead_port
+from tests.support.timeouts import scaled_timeout
 
 SITE = """
 version: 1

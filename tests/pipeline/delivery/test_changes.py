@@ -16,7 +16,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.peers.broker import BrokerConnection
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 PORTS = {"A": 1883, "B": 1884}
 HOW = pytest.mark.parametrize("how", ["reload", "restart"])

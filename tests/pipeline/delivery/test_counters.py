@@ -12,7 +12,7 @@ import pytest
 
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery.counters import SAVE_EVERY_NS, CounterStore
-from gateway.pipeline.flow.counters import FILE, Count, CounterFile
+from gateway.pipeline.flow.calculated.counters import FILE, Count, CounterFile
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.plan.virtual_rig import Plant
 

@@ -6,11 +6,11 @@ import asyncio
 
 import pytest
 
-from gateway.client.mqtt.wire.terms import Version
-from gateway.core.accounting import DropReason
+from gateway.core.health.accounting import DropReason
+from gateway.kit.mqtt.wire.terms import Version
 from gateway.pipeline.delivery.rejected_changes import RejectedBuffer
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.strict_broker import Strict, scan, site
-from tests.virtual_time import run
 
 
 @pytest.mark.parametrize(

@@ -8,21 +8,21 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.api.rejected import rejected_message_routes
-from gateway.client.mqtt.wire.terms import Version
-from gateway.core.accounting import RecordCounts
 from gateway.core.clock import NS_PER_S
-from gateway.core.components import ComponentState
+from gateway.core.health.accounting import RecordCounts
+from gateway.core.health.components import ComponentState
 from gateway.disk.filesystem import RealFileSystem
+from gateway.kit.mqtt.wire.terms import Version
 from gateway.pipeline.delivery import rejected_file
 from gateway.pipeline.delivery.rejected_changes import RejectedBuffer
 from gateway.pipeline.delivery.rejected_stores import RejectedStores
-from gateway.runtime.uplink_health import assess, orphaned_components
+from gateway.runtime.connections.uplink_health import assess, orphaned_components
 from tests.api.v1_rig import make_ports, make_router, send
 from tests.pipeline.delivery.rejection_rig import reject_three
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Clock
 from tests.uplink.mqtt.strict_broker import Strict, scan, site
 from tests.uplink.rejected_store import stored_counts
-from tests.virtual_time import run
 
 
 @pytest.mark.parametrize("retain", [True, False])

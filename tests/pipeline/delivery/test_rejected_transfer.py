@@ -7,17 +7,17 @@ import contextlib
 from types import SimpleNamespace
 
 from gateway.api.rejected import PATH, rejected_message_routes
-from gateway.core.accounting import RecordCounts
+from gateway.core.health.accounting import RecordCounts
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery.rejected_stores import RejectedStores
-from gateway.runtime.uplink_health import orphaned_components
+from gateway.runtime.connections.uplink_health import orphaned_components
 from tests.api.v1_rig import make_ports, make_router, send
 from tests.pipeline.delivery.rejection_rig import reject_three
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Broker, Clock
 from tests.uplink.mqtt.strict_broker import site
 from tests.uplink.rejected_store import stored_counts
 from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, DroppingBroker, has_received, node
-from tests.virtual_time import run
 
 
 @contextlib.asynccontextmanager

@@ -14,14 +14,14 @@ from gateway.core.point import Priority
 from gateway.core.quality import BAD, COMM_LOST, GOOD
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.outbox import Replay
-from gateway.pipeline.flow.report import ReportOn, ReportPolicy
+from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.rate_limiter import RateLimiter
 from tests.pipeline.flow import hub_rig
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.flow.outbox_rig import Setup
+from tests.support.virtual_time import now_ns, run
 from tests.uplink.mqtt.simulated import Broker, Rig
-from tests.virtual_time import now_ns, run
 
 BACKLOG = 1_000  # messages of 100 bytes: 40 s on a 20 kbit/s link
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from gateway.config.publish import Publish
+from gateway.config.keys.publish import Publish
 from gateway.core.point import Priority
 from gateway.pipeline.delivery.throttling import ThrottlingLevel, apply_throttling
 from tests.pipeline.flow.hub_rig import Rig, S, layout, stream

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from gateway.pipeline.plan.document_kinds import DocumentKinds
-from tests.edit_steps import apply_steps
+from tests.support.edit_steps import apply_steps
 
 KINDS = DocumentKinds()
 LEVELS = ("PID", "OBR", "OBX")

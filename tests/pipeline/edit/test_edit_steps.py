@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from gateway.config.document_edits import EditStep
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 from gateway.pipeline.edit.run import WouldBlockError
 from gateway.pipeline.edit.steps import InvalidEditError, compile_edit
 from gateway.pipeline.plan.document_kinds import DocumentKinds
-from tests.declared_limits import reaches
-from tests.edit_steps import apply_steps
-from tests.planted_patients import NUMBER, assert_no_patient_data
+from tests.support.declared_limits import reaches
+from tests.support.edit_steps import apply_steps
+from tests.support.planted_patients import NUMBER, assert_no_patient_data
 
 HL7 = DocumentKinds()["hl7v2"]
 MESSAGE = (

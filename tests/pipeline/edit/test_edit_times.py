@@ -7,10 +7,10 @@ import json
 import pytest
 
 from gateway.config.document_edits import EditStep
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 from gateway.pipeline.edit.steps import compile_edit
 from gateway.pipeline.plan.document_kinds import DocumentKinds
-from tests.edit_steps import apply_steps
+from tests.support.edit_steps import apply_steps
 
 KINDS = DocumentKinds()
 TO_UTC = {"from_zone": "Europe/Berlin", "to_zone": "UTC"}

@@ -11,7 +11,7 @@ from gateway.core.point import Layout, Point, Priority, Value, ValueType
 from gateway.core.ports import Receipt as CommitReceipt
 from gateway.pipeline.flow.hub import Hub, Stream
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.report import ReportPolicy
+from gateway.pipeline.flow.reporting.report import ReportPolicy
 
 MS = 1_000_000
 S = 1_000_000_000

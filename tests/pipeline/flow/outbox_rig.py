@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from gateway.core.accounting import RecordCounts
 from gateway.core.batch import Batch
+from gateway.core.health.accounting import RecordCounts
 from gateway.core.point import Priority
 from gateway.pipeline.delivery.spool_cursor import SpoolCursor, safe_position
 from gateway.pipeline.flow.outbox import Entry, Outbox, Position, Replay

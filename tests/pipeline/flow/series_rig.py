@@ -5,10 +5,10 @@ from __future__ import annotations
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import GOOD
-from gateway.pipeline.flow.bends import BendReporter
-from gateway.pipeline.flow.detection import DetectorSettings
-from gateway.pipeline.flow.detectors import DetectorRunner
-from gateway.pipeline.flow.report import ReportOn, ReportPolicy
+from gateway.pipeline.flow.calculated.detection import DetectorSettings
+from gateway.pipeline.flow.calculated.detectors import DetectorRunner
+from gateway.pipeline.flow.reporting.bends import BendReporter
+from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
 
 S = 1_000_000_000
 

@@ -12,8 +12,8 @@ import subprocess
 
 import pytest
 
-from tests.peers import require
 from tests.pipeline.flow.series_rig import layout, reported_values
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 

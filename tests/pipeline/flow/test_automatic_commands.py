@@ -12,7 +12,7 @@ import msgspec
 from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Value
 from gateway.pipeline.commands.point_queue import IN_PROGRESS_MAX
-from gateway.pipeline.translate.command import ParsedCommand
+from gateway.pipeline.translate.commands.command import ParsedCommand
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, Site
 
 

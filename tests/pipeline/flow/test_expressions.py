@@ -26,8 +26,8 @@ from gateway.core.quality import (
 )
 from gateway.pipeline.flow.expressions import BlockExpressions, TagExpression
 from gateway.pipeline.flow.scaled_target import ScaledTarget
-from gateway.pipeline.translate.expression import KIND_OF, compile_expression
-from gateway.pipeline.translate.expression_inverse import invert
+from gateway.pipeline.translate.expressions.expression import KIND_OF, compile_expression
+from gateway.pipeline.translate.expressions.expression_inverse import invert
 
 LOST = BAD | COMM_LOST
 SECOND = 1_000_000_000

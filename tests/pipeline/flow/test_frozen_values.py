@@ -9,7 +9,7 @@ import pytest
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.pipeline.flow.overrides import mark_substituted
-from gateway.pipeline.flow.report import ReportPolicy
+from gateway.pipeline.flow.reporting.report import ReportPolicy
 from gateway.pipeline.flow.staleness import Staleness
 from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.flow.hub_rig import Rig, S

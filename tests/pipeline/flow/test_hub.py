@@ -15,9 +15,9 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Priority, ValueType
 from gateway.pipeline.flow.expressions import BlockExpressions, TagExpression
 from gateway.pipeline.flow.hub import Stream
-from gateway.pipeline.flow.report import ReportPolicy
-from gateway.pipeline.translate.expression import Kind as Kind_
-from gateway.pipeline.translate.expression import compile_expression
+from gateway.pipeline.flow.reporting.report import ReportPolicy
+from gateway.pipeline.translate.expressions.expression import Kind as Kind_
+from gateway.pipeline.translate.expressions.expression import compile_expression
 from tests.pipeline.flow.hub_rig import MS, Rig, S, layout, stream
 
 

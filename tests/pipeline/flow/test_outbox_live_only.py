@@ -9,9 +9,9 @@ import errno
 
 import pytest
 
-from gateway.core.accounting import DropReason
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
+from gateway.core.health.accounting import DropReason
 from gateway.pipeline.flow.outbox import Entry, Replay
 from tests.pipeline.flow.outbox_rig import Setup
 from tests.pipeline.journal.support import LAYOUT

@@ -10,7 +10,7 @@ from gateway.core.command import Arrival
 from gateway.features.shadows.messages import ShadowMessageError, decode
 from gateway.pipeline.commands.topic_diverter import TopicDiverter
 from gateway.pipeline.flow.uplink import CommandMessage
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 @pytest.mark.parametrize("has_acknowledged", [False, True])

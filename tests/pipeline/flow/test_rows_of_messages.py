@@ -9,9 +9,9 @@ from gateway.core.point import Layout, Point, Priority, ValueType
 from gateway.pipeline.flow.hub import Hub, Stream
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.receipts import ManualReceipt
-from gateway.pipeline.flow.report import ReportOn, ReportPolicy
-from gateway.pipeline.flow.scan_rows import PARTS_STREAM
-from gateway.pipeline.flow.source_times import TimePolicy
+from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
+from gateway.pipeline.flow.scans.scan_rows import PARTS_STREAM
+from gateway.pipeline.flow.times.source_times import TimePolicy
 
 LAYOUT = Layout(device="d", scan="", points=[Point(device="d", tag=tag, type=ValueType.INT) for tag in "ab"])
 NOW_NS = 1_800_000_000 * 10**9

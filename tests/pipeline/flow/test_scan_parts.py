@@ -10,14 +10,14 @@ import pytest
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Part
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.downsampling import Downsampler
-from gateway.pipeline.flow.report import ReportOn, ReportPolicy
+from gateway.pipeline.flow.reporting.downsampling import Downsampler
+from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
 from gateway.pipeline.flow.resettable_counters import CounterBlock, ResettableCounters
 from gateway.pipeline.flow.staleness import Staleness
 from tests.pipeline.flow.hub_rig import Rig, S, stream
 from tests.pipeline.plan.virtual_rig import Plant, wait
 from tests.pipeline.windows.window_rig import WindowPlant
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 POINTS = [Point(device="d", tag=f"t{n}", type=ValueType.INT, deadband=n % 2 * 2) for n in range(4)]
 LAYOUT = Layout(device="d", scan="s", points=POINTS)

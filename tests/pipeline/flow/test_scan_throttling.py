@@ -5,11 +5,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.aio.busy import busy_ns
-from gateway.pipeline.flow import scan_throttle
+from gateway.aio.host.busy import busy_ns
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.scan_throttle import ScanThrottle
+from gateway.pipeline.flow.scans import scan_throttle
+from gateway.pipeline.flow.scans.scan_throttle import ScanThrottle
 
 MS = 1_000_000
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.client.device_clock import report_clock
 from gateway.core.batch import Cause
+from gateway.kit.device_clock import report_clock
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.flow.source_time_rig import DOUBTED, HOUR, LOST, Site
 

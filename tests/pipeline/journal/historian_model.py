@@ -13,8 +13,8 @@ from gateway.core.quality import GOOD, Quality, is_good
 from gateway.core.samples import Gap, Sample
 from gateway.disk.block import Compression
 from gateway.pipeline.journal.buckets import STEP_NS
-from gateway.pipeline.journal.historian import Historian, Pages, RunningEpoch
-from gateway.pipeline.journal.lane_scan import HistoryLane
+from gateway.pipeline.journal.queries.historian import Historian, Pages, RunningEpoch
+from gateway.pipeline.journal.queries.lane_scan import HistoryLane
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.support import SECOND_NS, Bench, ManualClock, N

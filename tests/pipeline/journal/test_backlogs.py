@@ -16,7 +16,7 @@ from gateway.pipeline.journal.losses import LossCause
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.pipeline.journal.backlog_rig import SETTINGS, Run
 from tests.pipeline.journal.support import DAY_NS, SECOND_NS, N, numbers, rewritten
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 SHORT_HISTORY = HistoryLimits(keep_ns=60 * SECOND_NS, max_bytes=1 << 30)
 

@@ -8,12 +8,12 @@ import pytest
 
 from gateway.core.batch import Batch
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, DATED_LATER, UNCERTAIN
-from gateway.pipeline.flow.unsynchronised import mark
+from gateway.pipeline.flow.times.unsynchronised import mark
 from gateway.pipeline.journal.boots import BOOTS_MAX, Boot, Boots
 from gateway.pipeline.journal.cursor import OverflowPolicy
-from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.support import DAY_NS, LAYOUT, SECOND_NS, Bench, ManualClock, N, read_all
+from tests.support.declared_limits import reaches
 
 UNSYNCHRONISED = UNCERTAIN | CLOCK_NOT_SYNCHRONISED
 DATED = UNCERTAIN | DATED_LATER

@@ -25,7 +25,7 @@ from tests.pipeline.journal.support import (
     read_all,
     rewritten,
 )
-from tests.seeds import sample, seeds
+from tests.support.seeds import sample, seeds
 
 Seen = set[tuple[int, int]]
 

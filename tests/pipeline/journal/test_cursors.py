@@ -8,7 +8,6 @@ from gateway.pipeline.journal import bounds
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.runtime.store import CURSOR_SAVE_MS
-from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.support import (
     SECOND_NS,
@@ -21,6 +20,7 @@ from tests.pipeline.journal.support import (
     read_all,
     reopen,
 )
+from tests.support.declared_limits import reaches
 
 
 def test_requesting_a_cursor_does_not_check_all_others(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -138,7 +138,7 @@ def test_orphaned_cursor_is_kept_until_it_is_removed() -> None:
     assert reopen(second_run).journal.orphans() == ()
 
 
-@reaches("gateway.config.publish.Buffer.max_bytes")
+@reaches("gateway.config.keys.publish.Buffer.max_bytes")
 def test_drop_oldest_discards_and_counts_the_oldest_and_respects_max_bytes() -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor(max_bytes=5000)

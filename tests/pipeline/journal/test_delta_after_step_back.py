@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from gateway.core.time_functions import FUNCTIONS, FunctionCall
+from gateway.core.aggregates.time_functions import FUNCTIONS, FunctionCall
 from gateway.pipeline.views.history import _quality
 from tests.pipeline.journal.historian_model import FAN, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS as S

@@ -36,7 +36,7 @@ from tests.pipeline.journal.support import (
     read_all,
     reopen,
 )
-from tests.timeouts import Deadline
+from tests.support.timeouts import Deadline
 
 
 def test_a_backlog_is_delivered_once_in_order_after_a_restart() -> None:

@@ -9,15 +9,15 @@ import pytest
 from gateway.core.history import HistoryQuery
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.cursor import OverflowPolicy
-from gateway.pipeline.journal.historian import RunningEpoch
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.losses import HistoryCounts, LossCause
+from gateway.pipeline.journal.queries.historian import RunningEpoch
 from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.journal.settings import JournalSettings
-from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.historian_model import complete_page
 from tests.pipeline.journal.support import DAY_NS, SECOND_NS, Bench, N, numbers, read_all
+from tests.support.declared_limits import reaches
 
 SETTINGS = JournalSettings(segment_bytes=1600, cursor_save_ms=1000, mark_ms=1000)
 
@@ -114,7 +114,7 @@ def test_a_stop_longer_than_keep_without_a_reboot_deletes_nothing() -> None:
     assert restarted.oldest() == 1
 
 
-@reaches("gateway.config.journal.HistorySection.max_bytes")
+@reaches("gateway.config.keys.journal.HistorySection.max_bytes")
 def test_history_stays_within_max_bytes() -> None:
     disk = FaultyFileSystem()
     bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=20_000)

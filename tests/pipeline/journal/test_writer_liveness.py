@@ -10,8 +10,8 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.pipeline.journal.support import ManualClock
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 
 def test_only_a_writer_stuck_in_file_io_is_unresponsive(tmp_path: Path) -> None:

@@ -7,11 +7,11 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from gateway.config.documents import load_document_map
-from gateway.core.document import Document
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import Document
 from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import document_translator
-from gateway.pipeline.translate.document import DocumentTranslator
+from gateway.pipeline.translate.documents.document import DocumentTranslator
 
 MAPS = Path(__file__).parents[3] / "translation_maps" / "documents"
 TIME = "2026-01-31T08:05:00+01:00"

@@ -7,11 +7,11 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from gateway.config.documents import load_document_map
-from gateway.core.document import Document
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import Document
 from gateway.pipeline.plan.documents import as_bytes, document_translator
-from gateway.pipeline.translate.document import DocumentTranslator
-from gateway.pipeline.translate.document_zone import NO_ZONE, SourceZone
+from gateway.pipeline.translate.documents.document import DocumentTranslator
+from gateway.pipeline.translate.documents.document_zone import NO_ZONE, SourceZone
 
 MAPS = Path(__file__).parents[3] / "translation_maps" / "documents"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import cache
 from pathlib import Path
 
-from gateway.config.documents import load_document_map
-from gateway.core.patients import Patient
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.patients import Patient
 from gateway.pipeline.maps.coverage import MapCoverage
 from gateway.pipeline.maps.document_cases import PatientsOfCase
 

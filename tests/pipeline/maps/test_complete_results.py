@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from gateway.config.documents import load_document_map
+from gateway.config.mapfiles.documents import load_document_map
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.documents import document_translator
 from tests.pipeline.maps.hl7_input import result, translate_hl7

@@ -9,8 +9,8 @@ from click.testing import CliRunner
 
 from drivers.hl7.values import populated_values
 from gateway.cli.main import cli
-from gateway.config.documents import load_document_map
-from gateway.core.document_values import FieldPathPattern
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document_values import FieldPathPattern
 from gateway.core.errors import ConfigError
 from gateway.pipeline.maps.coverage import MapCoverage
 

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.config.maps import load_map
+from gateway.config.mapfiles.maps import load_map
 from gateway.pipeline.maps.device_cases import compile_test_map, run_cases, untested_tags
 
 ROOT = Path(__file__).parents[3]

@@ -13,9 +13,9 @@ from click.testing import CliRunner
 
 from gateway.cli.main import cli
 from gateway.config.document_models import DocumentsSpec
-from gateway.config.documents import load_document_map
-from gateway.core.document import Document
-from gateway.core.patients import Patient
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import Document
+from gateway.core.documents.patients import Patient
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import document_translator

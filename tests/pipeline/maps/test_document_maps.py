@@ -9,10 +9,10 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.config.documents import load_document_map
-from gateway.config.inventory import read_inventory
 from gateway.config.load import load
-from gateway.core.document import Document
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.config.secrets.inventory import read_inventory
+from gateway.core.documents.document import Document
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.documents import as_bytes, document_translator
 from gateway.pipeline.plan.kinds import kinds

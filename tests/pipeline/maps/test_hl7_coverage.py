@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from drivers.hl7.wire.batches import split
-from gateway.config.documents import load_document_map
-from gateway.core.document_values import PopulatedValue
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document_values import PopulatedValue
 from gateway.pipeline.maps.coverage import MapCoverage, Outcome
 
 ROOT = Path(__file__).parents[3]

@@ -9,7 +9,7 @@ import pytest
 
 from drivers.dicom.documents import KIND as DICOM
 from drivers.fhir.validation import validate
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from tests.pipeline.maps.fhir_input import (
     MODIFIED,
     TIME,

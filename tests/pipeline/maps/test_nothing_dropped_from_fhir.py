@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from drivers.dicom.documents import KIND as DICOM
 from drivers.fhir.validation import validate
 from drivers.hl7.validation import validate as validate_hl7
-from gateway.config.documents import load_document_map
-from gateway.core.document import Document
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import Document
 from gateway.pipeline.maps.coverage import MapCoverage, Outcome
 from tests.pipeline.maps.shipped import ROOT, coverage
 

@@ -14,8 +14,8 @@ from drivers.dnp3.quality import Flags, quality_to_flags
 from drivers.iec104.quality import QUALITIES, descriptor
 from drivers.iec104.wire.elements import Quality as Flag
 from drivers.modbus.address import parse
-from drivers.modbus.register_map import RegisterMap, Served
 from drivers.modbus.server_link import ModbusExposed
+from drivers.modbus.serving.register_map import RegisterMap, Served
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.config.load import load
 from gateway.core import quality as q

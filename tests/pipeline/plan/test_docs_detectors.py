@@ -6,7 +6,7 @@ from pathlib import Path
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.translate.expression import DETECTORS
+from gateway.pipeline.translate.expressions.expression import DETECTORS
 
 TEXT = (Path(__file__).parents[3] / "docs" / "detectors.md").read_text()
 SITE = """\

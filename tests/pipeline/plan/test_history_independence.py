@@ -21,7 +21,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.subscriptions import columns_of, subscriptions_of
 from tests.pipeline.journal.columnar.compacting import Site
 from tests.pipeline.journal.support import DAY_NS, SECOND_NS, N
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 SITE = """
 version: 1

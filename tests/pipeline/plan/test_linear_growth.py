@@ -9,7 +9,7 @@ from pathlib import Path
 
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.dry_run import DryRun
+from gateway.pipeline.plan.estimates.dry_run import DryRun
 from gateway.pipeline.plan.kinds import kinds
 
 HEAD = """version: 1

@@ -7,11 +7,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.client.mqtt.wire.topics import covers
+from gateway.kit.mqtt.wire.topics import covers
 from gateway.pipeline.plan.filter_tree import UNKNOWN, FilterTree
 from gateway.pipeline.plan.flow_graph import components, shortest_path
-from tests.declared_limits import ROOT
 from tests.pipeline.plan.site_errors import errors_in
+from tests.support.declared_limits import ROOT
 
 URL = "mqtt://127.0.0.1"
 TAG = {"at": "t"}

@@ -19,7 +19,7 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.plugins import driver_names, plugin_errors
-from tests.plugins import install_drivers
+from tests.support.plugins import install_drivers
 
 ROOT = Path(__file__).parents[3]
 SITE = """

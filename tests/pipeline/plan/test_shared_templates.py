@@ -9,13 +9,18 @@ import pytest
 from gateway.config.load import ConfigErrors, load
 from gateway.core.batch import Batch
 from gateway.core.point import DevicePoints, Layout, Point, SharedPoints, ValueType
-from gateway.pipeline.flow.report import Reporter, ReportPolicy
+from gateway.pipeline.flow.reporting.report import Reporter, ReportPolicy
 from gateway.pipeline.journal.codec import layout_content
-from gateway.pipeline.plan import expressions
+from gateway.pipeline.plan.calculated import expressions
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.presentation import with_current_labels
-from gateway.pipeline.translate.expression import Kind, _block_function, compile_block, compile_expression
+from gateway.pipeline.translate.expressions.expression import (
+    Kind,
+    _block_function,
+    compile_block,
+    compile_expression,
+)
 
 SITE = """\
 version: 1

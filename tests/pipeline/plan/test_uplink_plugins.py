@@ -22,11 +22,11 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.uplink_plugins import uplink_errors
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
-from tests.dead_port import dead_port
-from tests.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
-from tests.timeouts import scaled_timeout
+from tests.support.dead_port import dead_port
+from tests.support.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
+from tests.support.timeouts import scaled_timeout
 
-PACKAGE = "tests.uplink_package"
+PACKAGE = "tests.support.uplink_package"
 SITE = """
 version: 1
 gateway: {name: gw1}

@@ -8,8 +8,8 @@ import pytest
 
 from gateway.core.batch import Cause, Kind
 from gateway.core.quality import BAD, NOT_YET_READ
-from gateway.pipeline.flow.detection import DetectorSettings
-from gateway.pipeline.flow.detectors import DetectorRunner
+from gateway.pipeline.flow.calculated.detection import DetectorSettings
+from gateway.pipeline.flow.calculated.detectors import DetectorRunner
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.plan.virtual_rig import INTEGRALS, LOST, SITE, STATION, Plant, station, wait
 

@@ -10,12 +10,12 @@ from gateway.config.load import load
 from gateway.core.batch import Batch, Cause
 from gateway.core.point import Layout, Priority, Value
 from gateway.core.quality import BAD, COMM_LOST
-from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.hub import Stream
-from gateway.pipeline.flow.report import ReportPolicy
+from gateway.pipeline.flow.reporting.report import ReportPolicy
+from gateway.pipeline.plan.calculated.virtual import compile_virtual
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.virtual import compile_virtual
 from tests.pipeline.flow.hub_rig import Rig, S
 
 SITE = """\

@@ -8,16 +8,16 @@ from typing import Any
 
 import msgspec
 
-from gateway.aio.crashes import CrashLog
+from gateway.aio.tasks.crashes import CrashLog
 from gateway.api.management.wire import SitesState, StorageState
 from gateway.cluster.storage.components import SiteProgress, storage_components
 from gateway.config.load import load
 from gateway.core.alarms import Fault
-from gateway.core.components import JOURNAL_NAME, Component
-from gateway.core.components import ComponentKind as Kind
-from gateway.core.components import ComponentState as State
+from gateway.core.health.components import JOURNAL_NAME, Component
+from gateway.core.health.components import ComponentKind as Kind
+from gateway.core.health.components import ComponentState as State
 from gateway.core.service import Part, ServiceHealth
-from gateway.features.alarms.system_alarms import SystemAlarms
+from gateway.features.alarms.system.system_alarms import SystemAlarms
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status.model import HealthModel, HealthReport

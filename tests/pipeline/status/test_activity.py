@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.core.components import STALL_NS, Component, ComponentKind, ComponentState
+from gateway.core.health.components import STALL_NS, Component, ComponentKind, ComponentState
 from gateway.pipeline.status.verdicts import Tracker
 
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.components import Component
-from gateway.core.components import ComponentKind as Kind
-from gateway.core.components import ComponentState as State
+from gateway.core.health.components import Component
+from gateway.core.health.components import ComponentKind as Kind
+from gateway.core.health.components import ComponentState as State
 from tests.pipeline.status.status_rig import Surroundings, surroundings
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.core.components import ComponentState as State
+from gateway.core.health.components import ComponentState as State
 from tests.pipeline.status.status_rig import Plant, S, uplink
 
 

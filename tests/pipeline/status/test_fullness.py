@@ -2,8 +2,8 @@
 
 import pytest
 
-from gateway.core.components import ListenerLoad
-from gateway.core.fullness import TURNED_AWAY_NS, Fullness, ServerLoad, TableLoad
+from gateway.core.health.components import ListenerLoad
+from gateway.core.health.fullness import TURNED_AWAY_NS, Fullness, ServerLoad, TableLoad
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from cryptography.x509 import load_pem_x509_certificate
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status.health import ClockAndCertificates
-from tests.certificates import Authority
+from tests.support.certificates import Authority
 
 S = 1_000_000_000
 

@@ -14,17 +14,17 @@ from gateway.config.load import load
 from gateway.core.history import HistoryQuery, Page
 from gateway.core.point import Priority
 from gateway.core.samples import Sample
-from gateway.pipeline.flow.report import ReportOn
+from gateway.pipeline.flow.reporting.report import ReportOn
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.history_plan import history_lines
 from gateway.pipeline.plan.history_rule import STREAM, history_streams
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status import history as desk_module
 from gateway.pipeline.status.history import CONCURRENT_QUERIES_MAX, HistoryService
-from tests.declared_limits import reaches
 from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 S = SECOND_NS
 

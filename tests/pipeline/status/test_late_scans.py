@@ -9,15 +9,15 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner
 
-from drivers.modbus.driver import ModbusDriver
-from gateway.cli.plan import plan
+from drivers.modbus.polling.driver import ModbusDriver
+from gateway.cli.planning.plan import plan
 from gateway.config.load import load
 from gateway.core.clock import NS_PER_S
 from gateway.core.driver import DeviceReport, LinkReport, LinkState
-from gateway.core.wire_counts import WireCounts
+from gateway.core.health.wire_counts import WireCounts
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from gateway.runtime.links import Links
+from gateway.runtime.connections.links import Links
 from tests.pipeline.journal.support import ManualClock
 
 ADVICE = "set max_in_flight: %d if the device accepts parallel requests"

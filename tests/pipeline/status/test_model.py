@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 
-from gateway.aio.supervisor import Supervisor
-from gateway.core.components import Component, ListenerLoad
-from gateway.core.components import ComponentKind as Kind
-from gateway.core.components import ComponentState as State
+from gateway.aio.tasks.supervisor import Supervisor
+from gateway.core.health.components import Component, ListenerLoad
+from gateway.core.health.components import ComponentKind as Kind
+from gateway.core.health.components import ComponentState as State
 from gateway.core.service import ServiceHealth
 from gateway.pipeline.status.model import HealthModel
 from tests.pipeline.status.status_rig import Plant, S, uplink
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def test_pending_work_without_progress_is_degraded_until_it_progresses() -> None:

@@ -21,8 +21,8 @@ from gateway.core.batch import Batch
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
-from tests.dead_port import dead_port
 from tests.disk.small import SmallDisk
+from tests.support.dead_port import dead_port
 
 SITE = """
 version: 1

@@ -11,7 +11,7 @@ import pytest
 
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.core.service import Part, ServiceHealth

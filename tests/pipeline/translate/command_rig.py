@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.translate.command import (
+from gateway.pipeline.translate.commands.command import (
     CommandMap,
     CommandSpec,
     ParsedCommand,

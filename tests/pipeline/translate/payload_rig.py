@@ -6,7 +6,7 @@ from typing import Any
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.pipeline.translate.plan import Plan, compile_rule
+from gateway.pipeline.translate.plans.plan import Plan, compile_rule
 from gateway.pipeline.translate.rule import RuleSpec
 
 DEVICE = "plant/{site}/{device}"

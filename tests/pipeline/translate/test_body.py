@@ -7,11 +7,17 @@ from typing import Any
 
 import pytest
 
-from gateway.core.document import Document
-from gateway.pipeline.translate.document import compile_document_map
-from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
+from gateway.core.documents.document import Document
+from gateway.pipeline.translate.documents.document import compile_document_map
+from gateway.pipeline.translate.documents.document_spec import (
+    DocumentSpec,
+    FieldSpec,
+    Form,
+    OutputSpec,
+    SetSpec,
+)
+from gateway.pipeline.translate.documents.json_document import KIND
 from gateway.pipeline.translate.errors import RuleError
-from gateway.pipeline.translate.json_document import KIND
 
 INPUT = {
     "id": "7",

@@ -13,9 +13,14 @@ from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.translate.command import CommandSpec, ParsedCommand, build_reply, compile_command_rule
+from gateway.pipeline.translate.commands.command import (
+    CommandSpec,
+    ParsedCommand,
+    build_reply,
+    compile_command_rule,
+)
 from gateway.pipeline.translate.payload import Format, TimeUnit
-from gateway.pipeline.translate.plan import compile_rule
+from gateway.pipeline.translate.plans.plan import compile_rule
 from gateway.pipeline.translate.rule import RuleSpec, default_fields, default_time
 
 DOCS = Path(__file__).parents[3] / "docs"

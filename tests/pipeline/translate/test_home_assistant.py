@@ -13,7 +13,7 @@ import pytest
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST
-from gateway.pipeline.translate.command import CommandSpec, ParsedCommand
+from gateway.pipeline.translate.commands.command import CommandSpec, ParsedCommand
 from gateway.pipeline.translate.home_assistant import (
     NUMBER_MAX,
     DiscoverySettings,

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
+from gateway.core.matching.tag_index import FEW_GROUPS
 from gateway.core.point import INTERNAL_PREFIX, Layout, Point, TemplatePoints, ValueType
-from gateway.core.tag_index import FEW_GROUPS
 from gateway.pipeline.translate.indexed_layouts import IndexedLayouts
 from gateway.pipeline.translate.match import Match, attributes_of
 

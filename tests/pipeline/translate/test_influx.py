@@ -26,7 +26,7 @@ from gateway.core.quality import (
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.influx import INTEGER_MAX
 from gateway.pipeline.translate.payload import Format, TimeUnit, sanitise
-from gateway.pipeline.translate.plan import Plan, compile_rule
+from gateway.pipeline.translate.plans.plan import Plan, compile_rule
 from gateway.pipeline.translate.rule import INFLUX_FIELDS, RuleSpec
 
 RECEIVED = 1_700_000_000_123_456_789

@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.core.document import ATTACHED_BYTES_MAX
-from gateway.core.document_editing import Content
-from gateway.pipeline.translate.json_document import KIND
+from gateway.core.documents.document import ATTACHED_BYTES_MAX
+from gateway.core.documents.document_editing import Content
+from gateway.pipeline.translate.documents.json_document import KIND
 from gateway.pipeline.translate.json_editing import paths
-from tests.declared_limits import reaches
-from tests.edit_steps import apply_steps
+from tests.support.declared_limits import reaches
+from tests.support.edit_steps import apply_steps
 
 
 def edit(text, *steps):

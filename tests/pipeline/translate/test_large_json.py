@@ -16,11 +16,11 @@ from drivers.fhir.definitions import resource
 from gateway.api.management.router import Router
 from gateway.api.request import VALUES_MAX, Caller, Request, Response, json_response
 from gateway.api.route import ANYBODY, Route
-from gateway.core import large_json
-from gateway.core.document import DocumentTooLargeError
-from gateway.core.large_json import SLICE_BYTES, count_values, decode_in_slices
-from gateway.pipeline.translate import json_document
-from tests.declared_limits import reaches
+from gateway.core.documents.document import DocumentTooLargeError
+from gateway.core.encoding import large_json
+from gateway.core.encoding.large_json import SLICE_BYTES, count_values, decode_in_slices
+from gateway.pipeline.translate.documents import json_document
+from tests.support.declared_limits import reaches
 
 TEXTS = st.text('a"\\,:[]{} \né', max_size=6)
 VALUES = st.recursive(
@@ -69,7 +69,7 @@ def test_large_documents_are_decoded_in_slices(monkeypatch: pytest.MonkeyPatch) 
             resource.read_json(invalid)
 
 
-@reaches("gateway.pipeline.translate.json_document.CONTAINERS_MAX")
+@reaches("gateway.pipeline.translate.documents.json_document.CONTAINERS_MAX")
 def test_too_many_containers_are_rejected_but_can_be_split() -> None:
     data = b'{"a":[' + b"[]," * json_document.CONTAINERS_MAX + b"1]}"
     with pytest.raises(DocumentTooLargeError, match="objects and lists"):

@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gateway.pipeline.translate.command import CommandSpec, ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.commands.command import CommandSpec, ParsedCommand, RejectedCommand
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.one_topic import OneTopicMap, with_status
-from tests.declared_limits import reaches
 from tests.pipeline.plan.site_errors import errors_in
 from tests.pipeline.translate.command_rig import LAYOUT
+from tests.support.declared_limits import reaches
 
 SET = {"device": "p1", "tag": "sp", "v": 80}
 METHOD = "$iothub/methods/POST/write"

@@ -16,9 +16,14 @@ from hypothesis import strategies as st
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.pipeline.translate.binary import FORMS
-from gateway.pipeline.translate.command import COMMAND_FORMATS, CommandSpec, ParsedCommand, RejectedCommand
-from gateway.pipeline.translate.expression import Kind, compile_expression
-from gateway.pipeline.translate.expression_inverse import invert
+from gateway.pipeline.translate.commands.command import (
+    COMMAND_FORMATS,
+    CommandSpec,
+    ParsedCommand,
+    RejectedCommand,
+)
+from gateway.pipeline.translate.expressions.expression import Kind, compile_expression
+from gateway.pipeline.translate.expressions.expression_inverse import invert
 from gateway.pipeline.translate.payload import OBJECT_FORMATS, Format
 from gateway.pipeline.translate.rule import RuleSpec
 from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST, UNCERTAIN, describe
-from gateway.pipeline.translate.command import (
+from gateway.pipeline.translate.commands.command import (
     CommandMap,
     CommandSpec,
     ParsedCommand,
@@ -26,7 +26,7 @@ from gateway.pipeline.translate.command import (
 )
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.payload import Format, TimeUnit, sanitise
-from gateway.pipeline.translate.plan import Plan, compile_rule
+from gateway.pipeline.translate.plans.plan import Plan, compile_rule
 from gateway.pipeline.translate.rule import INFLUX_FIELDS, RuleSpec
 
 RECEIVED = 1_700_000_000_123_456_789

@@ -14,11 +14,11 @@ from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.translate import template_text
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.payload import Format
-from gateway.pipeline.translate.plan import Plan, compile_rule
+from gateway.pipeline.translate.plans.plan import Plan, compile_rule
 from gateway.pipeline.translate.rule import RuleSpec
 from gateway.pipeline.translate.template_text import OUTPUT_CHARACTERS_MAX, TemplateError, compile_text
-from tests.declared_limits import reaches
-from tests.loaded_modules import assert_not_loaded, modules_loaded_by
+from tests.support.declared_limits import reaches
+from tests.support.loaded_modules import assert_not_loaded, modules_loaded_by
 
 LAYOUT = Layout(
     device="p1",

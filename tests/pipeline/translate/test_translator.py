@@ -9,7 +9,7 @@ import pytest
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.translate.command import CommandSpec, ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.commands.command import CommandSpec, ParsedCommand, RejectedCommand
 from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.rule import RuleSpec

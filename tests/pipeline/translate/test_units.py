@@ -7,8 +7,8 @@ import math
 import pytest
 
 from gateway.core.point import ValueType
-from gateway.pipeline.translate.expression import Kind, compile_expression
-from gateway.pipeline.translate.expression_inverse import invert
+from gateway.pipeline.translate.expressions.expression import Kind, compile_expression
+from gateway.pipeline.translate.expressions.expression_inverse import invert
 from gateway.pipeline.translate.units import QUANTITIES, UnitError, conversion
 
 

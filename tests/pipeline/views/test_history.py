@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.api.http import HttpServer
-from gateway.config.time_parsing import parse_time_ns
+from gateway.config.keys.time_parsing import parse_time_ns
 from gateway.core.history import HistoryQuery, Page
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST, GOOD
@@ -30,7 +30,7 @@ from gateway.pipeline.views.history import (
 )
 from tests.api.fake_source import FakeSource
 from tests.api.v1_rig import http_server
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 S = 1_000_000_000
 NOW_NS = 1_777_636_800 * S  # 2026-05-01T12:00:00Z

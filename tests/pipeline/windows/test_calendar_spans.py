@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from gateway.config.load import ConfigErrors
-from gateway.core.time_spans import Every
+from gateway.core.aggregates.time_spans import Every
 from gateway.pipeline.journal.buckets import Spans
 from gateway.pipeline.views.history import HistoryQueryError, parse_query
 from tests.pipeline.plan.virtual_rig import compile_config

@@ -13,7 +13,7 @@ from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.engine import TimeWindows
-from tests.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
+from tests.support.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
 
 SITE = """
 version: 1

@@ -10,9 +10,7 @@ from typing import Any
 
 import pytest
 
-from gateway.core.history import Bucket
-from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
-from gateway.core.time_functions import (
+from gateway.core.aggregates.time_functions import (
     FUNCTIONS,
     FunctionCall,
     Times,
@@ -20,6 +18,8 @@ from gateway.core.time_functions import (
     join_states,
     upgrade_state,
 )
+from gateway.core.history import Bucket
+from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from tests.pipeline.journal.historian_model import FAN, HistoryModel
 from tests.pipeline.windows.windows_rig import SECOND, Site
 

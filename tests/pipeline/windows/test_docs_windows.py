@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from gateway.config.load import load
+from gateway.core.aggregates.time_functions import FUNCTIONS
 from gateway.core.batch import Batch
 from gateway.core.quality import BAD, INVALID
-from gateway.core.time_functions import FUNCTIONS
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.engine import TimeWindows

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.windows.packed_tags import RunningTags
 from gateway.pipeline.windows.saved import SavedSpans, SavedTag
 from tests.pipeline.windows.window_rig import run

@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 import pytest
 
+from gateway.core.aggregates.time_functions import FUNCTIONS, Times
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
-from gateway.core.time_functions import FUNCTIONS, Times
 from gateway.pipeline.windows.missing import TagHistory
 from tests.pipeline.windows.windows_rig import SECOND, START, Site
 

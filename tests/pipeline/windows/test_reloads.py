@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from gateway.core.aggregates.time_functions import FUNCTIONS, Times
 from gateway.core.batch import Batch, Cause
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
-from gateway.core.time_functions import FUNCTIONS, Times
 from gateway.pipeline.windows.missing import TagHistory
 from tests.pipeline.plan.virtual_rig import compile_config
 from tests.pipeline.windows.windows_rig import SECOND, START, ZONED, Site

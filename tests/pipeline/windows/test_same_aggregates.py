@@ -12,16 +12,16 @@ import pytest
 from drivers.opcua.history.history_reading import HistoryReading
 from drivers.opcua.wire.status_codes import SEVERITY_MASK
 from drivers.opcua.wire.values import NodeId
+from gateway.core.aggregates.time_functions import FunctionCall
 from gateway.core.history import HistoryQuery, Page
 from gateway.core.quality import BAD, COMM_LOST, OUT_OF_RANGE, UNCERTAIN, describe, level
-from gateway.core.time_functions import FunctionCall
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.views.history import SpanRow, build_response
 from tests.drivers.opcua.history.history_rig import Client, Space
 from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.windows.windows_rig import SECOND, Site
-from tests.seeds import seeds
-from tests.timeouts import scaled_timeout
+from tests.support.seeds import seeds
+from tests.support.timeouts import scaled_timeout
 
 EVERY_S, SPANS = 20, 12
 CALLS = {

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.config.window_keys import parse_every
+from gateway.config.keys.window_keys import parse_every
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.quality import BAD, PARTIAL, SUBSTITUTED, UNCERTAIN
 from gateway.pipeline.flow.overrides import mark_substituted

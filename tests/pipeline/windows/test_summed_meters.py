@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from gateway.core.raw_conversion import INCOMPLETE
+from gateway.core.values.raw_conversion import INCOMPLETE
 from tests.pipeline.windows.span_rig import SpanSite
 
 PHASES = {"s7/phases": 'at: DB1.0.0, type: "Array[1..3] of DInt"'}

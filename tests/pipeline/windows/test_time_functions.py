@@ -7,8 +7,8 @@ import random
 
 import pytest
 
+from gateway.core.aggregates.time_functions import FUNCTIONS, State, Times, join_states
 from gateway.core.samples import Sample
-from gateway.core.time_functions import FUNCTIONS, State, Times, join_states
 from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.windows.sliding import SlidingWindow
 

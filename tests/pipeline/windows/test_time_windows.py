@@ -12,10 +12,10 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from gateway.config.load import ConfigErrors
+from gateway.core.aggregates.time_spans import Every
 from gateway.core.batch import Batch, Kind
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.core.samples import Sample
-from gateway.core.time_spans import Every
 from gateway.pipeline.journal.buckets import Spans, Track
 from tests.pipeline.plan.virtual_rig import compile_config
 from tests.pipeline.windows.windows_rig import SECOND, START, Site

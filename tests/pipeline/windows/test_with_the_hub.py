@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from gateway.core.aggregates.time_spans import Every
 from gateway.core.batch import Batch, Cause
 from gateway.core.batch import Kind as BatchKind
 from gateway.core.history import HistoryQuery, Page
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import PARTIAL, UNCERTAIN
-from gateway.core.time_spans import Every
-from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.windows.backfill import WindowBackfill
 from gateway.pipeline.windows.engine import TimeWindows
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan, WindowTag

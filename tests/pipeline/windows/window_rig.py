@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from gateway.core.point import Value
-from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.plan.virtual_rig import Plant

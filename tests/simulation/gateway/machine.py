@@ -1,4 +1,4 @@
-"""A simulated computer that runs the shipped gateway. Create it inside `tests.virtual_time.run`.
+"""A simulated computer that runs the shipped gateway. Create it inside `tests.support.virtual_time.run`.
 
 The seed decides every delay, every random number and what a power cut loses. Peers run in the loop of the
 test, and use asyncio's ordinary servers and connections on 127.0.0.1.
@@ -19,9 +19,9 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from gateway.aio.backports import patch_asyncio
 from gateway.aio.control_socket import SOCKET
 from gateway.aio.environment import current_environment
+from gateway.aio.host.backports import patch_asyncio
 from gateway.change.startup import prepare_start
 from gateway.config.load import load
 from gateway.disk.state_directory import configuration_change
@@ -31,7 +31,7 @@ from tests.simulation.gateway.disk import Disk, Mount
 from tests.simulation.gateway.network import HOST, Network, ServerSocket
 from tests.simulation.gateway.process_loop import ProcessLoop, number_tasks
 from tests.simulation.gateway.threads import LoopEnvironment, LoopThread
-from tests.virtual_time import VirtualLoop
+from tests.support.virtual_time import VirtualLoop
 
 T = TypeVar("T")
 TRUE_START_NS: Final = 1_800_000_000 * 10**9  # 2027-01-15 08:00 UTC

@@ -6,7 +6,7 @@ import asyncio
 import json
 from contextlib import asynccontextmanager
 
-from gateway.client.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
+from gateway.kit.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
 from tests.simulation.gateway.oracle.health import nothing_crashes
 from tests.simulation.gateway.oracle.timeline import Timeline
 from tests.simulation.gateway.oracle.transit import messages

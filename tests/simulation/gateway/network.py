@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Final, Literal, TypeAlias
 
 from tests.simulation.gateway.stream import Stream, host_of
-from tests.virtual_time import RealIoError, VirtualLoop
+from tests.support.virtual_time import RealIoError, VirtualLoop
 
 HOST: Final = "127.0.0.1"
 PortState: TypeAlias = Literal["up", "refuse", "silent", "slow"]

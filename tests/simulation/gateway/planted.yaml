@@ -11,7 +11,7 @@ frozen-values-stay-good:
 sparkplug-time-not-corrected:
   with: [scada]
   edits:
-    - file: gateway/client/sparkplug/wire/columns.py
+    - file: gateway/kit/sparkplug/wire/columns.py
       old: "batch.time_quality, batch.time_ns()"
       new: "batch.time_quality, batch.received_ns"
 clock-step-resets-figure:
@@ -23,7 +23,7 @@ clock-step-resets-figure:
 buffer-counts-other-streams:
   with: [camera]
   edits:
-    - file: gateway/pipeline/journal/lane.py
+    - file: gateway/pipeline/journal/lanes/lane.py
       old: "self.thinning.start_if_due(cursor)"
       new: |-
         self.thinning.start_if_due(cursor)
@@ -38,10 +38,10 @@ drop-not-reported:
 backlog-stops-compaction:
   with: [camera, history]
   edits:
-    - file: gateway/pipeline/journal/lane_trimming.py
+    - file: gateway/pipeline/journal/lanes/lane_trimming.py
       old: "segments += compactable(self._held[start:])"
       new: ""
-    - file: gateway/pipeline/journal/lane_trimming.py
+    - file: gateway/pipeline/journal/lanes/lane_trimming.py
       old: "return self._history if"
       new: "return () if"
 full-disk-deletes-too-much:
@@ -59,7 +59,7 @@ deleted-history-not-reported:
 downtime-expires-history:
   with: [history]
   edits:
-    - file: gateway/pipeline/journal/lane.py
+    - file: gateway/pipeline/journal/lanes/lane.py
       old: "return max([self._recovered_state.elapsed_ns, *sealed_ns])"
       new: |-
         saved = self._recovered_state.cursors
@@ -89,7 +89,7 @@ override-outlasts-its-end:
 reconnect-without-backoff:
   with: [station]
   edits:
-    - file: drivers/iec104/driver.py
+    - file: drivers/iec104/polling/driver.py
       old: "or self._started_ns"
       new: "or 0"
     - file: gateway/aio/endpoint.py
@@ -98,7 +98,7 @@ reconnect-without-backoff:
 traceback-at-stop:
   with: [master]
   edits:
-    - file: gateway/aio/threads.py
+    - file: gateway/aio/tasks/threads.py
       old: "if self._is_closed:\n            return\n        loop ="
       new: "loop ="
 
@@ -122,7 +122,7 @@ rewritten-file-not-synced:
       new: ""
 restored-cursor-off-by-one:
   edits:
-    - file: gateway/pipeline/journal/lane.py
+    - file: gateway/pipeline/journal/lanes/lane.py
       old: "saved_cursor.low,\n"
       new: "(saved_cursor.low[0], saved_cursor.low[1] + 1),\n"
 
@@ -130,7 +130,7 @@ restored-cursor-off-by-one:
 
 acknowledged-before-commit:
   edits:
-    - file: gateway/client/commit_acknowledger.py
+    - file: gateway/kit/commit_acknowledger.py
       old: "[receipt for receipt in receipts if not receipt.is_committed()]"
       new: "[receipt for receipt in receipts if False]"
 cursor-advances-when-sent:
@@ -177,13 +177,13 @@ lease-used-too-long:
 lease-ends-only-by-timer:
   with: [pair]
   edits:
-    - file: gateway/core/duty.py
+    - file: gateway/core/pair/duty.py
       old: "if self._until_ns is not None and"
       new: "if False and"
 isolated-gateway-keeps-the-bus:
   with: [pair]
   edits:
-    - file: gateway/core/duty.py
+    - file: gateway/core/pair/duty.py
       old: "{Output.PUBLISH, Output.SESSION}"
       new: "{Output.PUBLISH, Output.SESSION, Output.BUS}"
 ids-not-shared:

@@ -15,7 +15,7 @@ from itertools import count
 from typing import Any, Final
 
 from gateway.aio.environment import current_environment
-from tests.virtual_time import NetworkLoop, VirtualLoop, VirtualTimeError
+from tests.support.virtual_time import NetworkLoop, VirtualLoop, VirtualTimeError
 
 _ITERATIONS_MAX: Final = 100_000  # without any time passing
 _UNWIND_ROUNDS_MAX: Final = 2000

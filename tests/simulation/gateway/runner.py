@@ -7,7 +7,6 @@ import traceback
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests import virtual_time
 from tests.simulation.gateway.catalogue import ALWAYS, PARTS
 from tests.simulation.gateway.oracle import laws
 from tests.simulation.gateway.oracle.timeline import Violation
@@ -15,6 +14,7 @@ from tests.simulation.gateway.pair import life
 from tests.simulation.gateway.story import Story
 from tests.simulation.gateway.trace import Trace
 from tests.simulation.gateway.world import World
+from tests.support import virtual_time
 
 SAMPLE_S = 17
 SETTLING_S = (6, 6, 8, 10, 15, 20, 25, 30, 60)  # the manual promises recovery within 3 min

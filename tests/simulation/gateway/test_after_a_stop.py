@@ -11,7 +11,7 @@ from tests.simulation.gateway import runner
 from tests.simulation.gateway.story import Story
 from tests.simulation.gateway.trace import Trace
 from tests.simulation.gateway.world import World
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

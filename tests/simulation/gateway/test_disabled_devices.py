@@ -12,7 +12,7 @@ from tests.simulation.gateway.peers.queueing_broker import Queued
 from tests.simulation.gateway.runner import perform, start_parts
 from tests.simulation.gateway.trace import Trace
 from tests.simulation.gateway.world import World
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 DISABLED = "bad/comm-lost+blocked"

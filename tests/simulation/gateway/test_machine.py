@@ -16,7 +16,7 @@ from gateway.disk.database import transaction
 from tests.simulation.gateway.disk import Disk, Mount
 from tests.simulation.gateway.machine import BOOT_NS, Machine
 from tests.simulation.gateway.network import HOST, Network
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 # Each driver reads the PLC's value from the gateway's own server.
 SITE = """\

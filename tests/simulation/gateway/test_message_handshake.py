@@ -8,7 +8,7 @@ import json
 import pytest
 
 from tests.simulation.gateway.message_line import Line, running
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

@@ -8,12 +8,12 @@ import json
 import pytest
 
 from gateway.features.records.message_recorder import WAITING_MAX
-from tests.declared_limits import reaches
 from tests.simulation.gateway.message_line import Node, running
 from tests.simulation.gateway.oracle.records import each_message_is_recorded
 from tests.simulation.gateway.oracle.timeline import Timeline
 from tests.simulation.gateway.peers.queueing_broker import Queued
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 

@@ -9,13 +9,13 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.seeds import seeds
 from tests.simulation.gateway.oracle.commands import LIMIT
 from tests.simulation.gateway.parts.part import Part
 from tests.simulation.gateway.runner import perform, start_parts
 from tests.simulation.gateway.trace import Trace
 from tests.simulation.gateway.world import World
-from tests.virtual_time import run
+from tests.support.seeds import seeds
+from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 SETTLE_S = 40

@@ -14,9 +14,9 @@ from urllib.parse import urlsplit
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.rest.fhir_servers import BASE, ReceivedRequest, StubResponse
+from tests.support.timeouts import scaled_timeout
 from tests.system.hospital.server import Resource, Server
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 PEER: Final = Path(__file__).parent / "hapi_peer"
 TYPES: Final = ("Patient", "Encounter", "DiagnosticReport", "Observation")

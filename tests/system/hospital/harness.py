@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.rest.fhir_servers import BASE, serving
+from tests.support.timeouts import Deadline, scaled_timeout
 from tests.system.hospital.chart import Chart
 from tests.system.hospital.events import Adt, Edit, Event, Failure, Message, Oru, Repeat, encode
 from tests.system.hospital.histories import possible
@@ -19,7 +20,6 @@ from tests.system.hospital.model import Model
 from tests.system.hospital.server import Server
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import LOOPBACK, Background, until
-from tests.timeouts import Deadline, scaled_timeout
 
 SHRINK_S: Final = 30.0
 

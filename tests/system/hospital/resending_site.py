@@ -9,21 +9,21 @@ from itertools import count
 from unittest.mock import patch
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.change.transaction_record import TransactionRecord, TransactionState
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
 from gateway.features.documents.api import DocumentRequest
-from gateway.features.documents.resending.decisions import NO_OVERRIDES
-from gateway.features.documents.search import DocumentQuery
 from gateway.features.documents.service import Documents
+from gateway.features.documents.storage.decisions import NO_OVERRIDES
+from gateway.features.documents.storage.search import DocumentQuery
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.config.kinds import kinds
+from tests.support.timeouts import scaled_timeout
 from tests.system.hospital.resending_model import SENDERS
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 
 class Receiver:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 from tests.system.hospital.colliding import CollidingGenerator
 from tests.system.hospital.events import NULL, Adt, Edit, Merge, Order, Oru, Repeat
 from tests.system.hospital.harness import Hospital, hospital

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from gateway.features.documents.resending.decisions import Overrides
+from gateway.features.documents.storage.decisions import Overrides
 from tests.system.hospital.resending_model import ROUTES, World
 from tests.system.hospital.resending_site import running
 

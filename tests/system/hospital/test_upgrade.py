@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.release import unpack_release
+from tests.support.release import unpack_release
 from tests.system.hospital.colliding import CollidingGenerator
 from tests.system.hospital.harness import hospital
 from tests.system.hospital.histories import STEPS, Generator

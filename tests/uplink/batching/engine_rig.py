@@ -14,9 +14,9 @@ from gateway.pipeline.flow.outbox import Outbox, Replay
 from gateway.uplink.batching.config import BatchingModel
 from gateway.uplink.batching.sink import BatchRefusedError, Row, Sink
 from gateway.uplink.batching.uplink import BatchingUplink
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Clock
 from tests.uplink.rejected_store import rejected_store
-from tests.virtual_time import run
 
 VALUE_BYTES = 100
 

@@ -9,10 +9,10 @@ import pytest
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
 from gateway.uplink.batching.sink import BatchTooLargeError, BusyError, NotReadyError, Refusal, Row
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 from tests.uplink.batching.engine_rig import VALUE_BYTES, engine, row_of, with_engine
 from tests.uplink.rejected_store import stored_counts
-from tests.virtual_time import run
 
 
 async def until(condition):

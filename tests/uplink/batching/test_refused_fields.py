@@ -8,7 +8,7 @@ import pytest
 
 from gateway.core.errors import LinkError
 from gateway.uplink.batching.sink import BatchRefusedError, NotReadyError
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 from tests.uplink.batching.engine_rig import with_engine
 from tests.uplink.rejected_store import stored_counts
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from gateway.client.sparkplug.wire.payload import decode_payload
-from tests.peers import Broker, mosquitto, require
+from gateway.kit.sparkplug.wire.payload import decode_payload
+from tests.support.peers import Broker, mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.waiting import until
 from tests.uplink.conformance.rig import Rig

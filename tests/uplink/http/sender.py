@@ -13,7 +13,7 @@ from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.plan.rules import rule_spec
 from gateway.pipeline.plan.uplink_plugins import compile_uplink, load_connection_tester
-from gateway.pipeline.translate.plan import compile_rule
+from gateway.pipeline.translate.plans.plan import compile_rule
 from gateway.uplink.batching.pending import PendingRows
 from gateway.uplink.batching.sink import BatchRefusedError, Record
 from tests.uplink.batching.sites import load

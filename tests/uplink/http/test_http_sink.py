@@ -16,10 +16,10 @@ from gateway.core.errors import LinkError
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.uplink.batching.sink import BatchRefusedError, BatchTooLargeError, BusyError, NotReadyError
 from gateway.uplink.http.posting import RESPONSE_BYTES_MAX
-from tests.certificates import Authority
-from tests.declared_limits import reaches
-from tests.misbehaving_server import serving
-from tests.tinyproxy import tinyproxy
+from tests.support.certificates import Authority
+from tests.support.declared_limits import reaches
+from tests.support.misbehaving_server import serving
+from tests.support.tinyproxy import tinyproxy
 from tests.uplink.http.receiver import Response, receiving
 from tests.uplink.http.sender import NOW_NS, Sender, last_step, scan, secret
 

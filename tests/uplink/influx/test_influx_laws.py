@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.influxdb import PASSWORD, USER, influxdb, victoria_metrics
-from tests.seeds import sample
-from tests.system.outage_site import site
+from tests.support.influxdb import PASSWORD, USER, influxdb, victoria_metrics
+from tests.support.seeds import sample
 from tests.system.plant import Plant
 from tests.system.process import Gateway, no_tracebacks
+from tests.system.publishing.outage_site import site
 from tests.system.waiting import Background, until
 from tests.uplink.conformance.laws import check_law, laws_of
 from tests.uplink.conformance.rig import Rig

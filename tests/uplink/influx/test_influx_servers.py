@@ -10,8 +10,8 @@ from gateway.core.batch import Kind
 from gateway.core.quality import BAD, COMM_LOST, UNCERTAIN
 from gateway.uplink.batching.sink import NotReadyError
 from gateway.uplink.influx.victoria import TEXT_BYTES_MAX
-from tests.declared_limits import reaches
-from tests.influxdb import PASSWORD, USER, influxdb, victoria_metrics
+from tests.support.declared_limits import reaches
+from tests.support.influxdb import PASSWORD, USER, influxdb, victoria_metrics
 from tests.uplink.http.sender import NOW_NS, Sender, last_step, scan, secret
 
 pytestmark = pytest.mark.interop

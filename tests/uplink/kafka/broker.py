@@ -15,8 +15,8 @@ from aiokafka.errors import KafkaError
 from aiokafka.protocol.admin import CreateAclsRequest
 
 from gateway.features.demo.ports import free_port
-from tests.certificates import Authority
-from tests.peers import require
+from tests.support.certificates import Authority
+from tests.support.peers import require
 from tests.system.waiting import Background, until
 
 PASSWORD = "s3cret'pw"

@@ -10,9 +10,9 @@ from gateway.aio.clock import SystemClock
 from gateway.core import connection_test
 from gateway.core.errors import GatewayError
 from gateway.uplink.kafka.connection_test import TESTER
-from tests.system.outage_site import site
 from tests.system.plant import Plant
 from tests.system.process import Gateway, no_tracebacks
+from tests.system.publishing.outage_site import site
 from tests.system.waiting import Background, until
 from tests.uplink.batching.sites import load
 from tests.uplink.conformance.laws import check_law, laws_of

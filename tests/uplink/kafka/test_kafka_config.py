@@ -3,8 +3,8 @@
 import pytest
 
 from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.costs import link_costs
-from gateway.pipeline.plan.data_volume import REQUEST_BYTES, estimate_data_rates
+from gateway.pipeline.plan.estimates.costs import link_costs
+from gateway.pipeline.plan.estimates.data_volume import REQUEST_BYTES, estimate_data_rates
 from tests.uplink.batching.sites import command, load, write
 
 KAFKA = {"kind": "kafka", "brokers": ["127.0.0.1"]}

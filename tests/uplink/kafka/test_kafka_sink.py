@@ -11,8 +11,8 @@ from gateway.uplink.batching.sink import BatchRefusedError, BatchTooLargeError, 
 from gateway.uplink.kafka.cluster import Cluster
 from gateway.uplink.kafka.config import KafkaUplink
 from gateway.uplink.kafka.sink import KafkaSink
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Clock
-from tests.virtual_time import run
 
 
 class Brokers:

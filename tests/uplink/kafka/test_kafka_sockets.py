@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from gateway.uplink.kafka.cluster import Cluster
 from gateway.uplink.kafka.config import KafkaUplink
-from tests.certificates import Authority
+from tests.support.certificates import Authority
 
 
 def test_an_abandoned_login_over_tls_leaves_no_socket(tmp_path):

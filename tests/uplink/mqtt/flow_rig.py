@@ -8,7 +8,7 @@ from collections import deque
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.flow.outbox import Entry
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 LAYOUT = Layout(device="d", scan="s", points=[Point(device="d", tag="t", type=ValueType.INT)])
 SECOND_NS = 1_000_000_000

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 
-from gateway.client.mqtt.wire.session import ClientSession
-from gateway.client.mqtt.wire.settings import Settings
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
+from gateway.kit.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.settings import Settings
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.mqtt.uplink import MqttUplink
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 LAYOUT = Layout(device="d", scan="s", points=[Point(device="d", tag="t", type=ValueType.INT)])
 CONNACK = bytes.fromhex("20 03 00 00 00")  # accepted, no session: MQTT 5.0 section 3.2

@@ -8,18 +8,18 @@ import contextlib
 import struct
 from collections import deque
 
-from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, RestoredWhen
-from gateway.client.mqtt.wire.packets import Subscription
-from gateway.client.mqtt.wire.session import ClientSession
-from gateway.client.mqtt.wire.settings import Settings
-from gateway.client.mqtt.wire.terms import Version
+from gateway.aio.tasks.backoff import Backoff
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
+from gateway.kit.mqtt.wire.packets import Subscription
+from gateway.kit.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.mqtt.wire.terms import Version
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.mqtt.uplink import STATUS_EVERY_NS, MqttUplink
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 S = 1_000_000_000
 NEXT_S = 1e-8  # separates ordered events: timers due at the same time may run in any order

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Broker, Rig
-from tests.virtual_time import run
 
 
 def before_alarm(broker, since):

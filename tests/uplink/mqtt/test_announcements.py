@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.client.mqtt.wire.events import Message
+from gateway.kit.mqtt.wire.events import Message
 from gateway.uplink.mqtt.announcements import REMOVED_MAX, Announcements, DiscoveryConsumer
 
 AUDIENCE = DiscoveryConsumer(own="ha/+/gw/+/config", birth="ha/status")

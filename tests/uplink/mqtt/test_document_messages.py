@@ -10,6 +10,7 @@ import pytest
 from gateway.core.errors import LinkError
 from gateway.uplink.mqtt.hangups import REJECTED_AFTER
 from gateway.uplink.mqtt.uplink import MqttUplink
+from tests.support.virtual_time import now_ns, run
 from tests.uplink.mqtt.rejection_rig import (
     SMALL,
     FakeOutbox,
@@ -20,7 +21,6 @@ from tests.uplink.mqtt.rejection_rig import (
     receive,
     uplink_with,
 )
-from tests.virtual_time import now_ns, run
 
 TOPIC = b"lab/K"
 

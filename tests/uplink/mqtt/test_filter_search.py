@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.strict_broker import Strict, scan, site
-from tests.virtual_time import run
 
 FORBIDDEN = [f"c/no{n:02}" for n in range(20)]
 

@@ -11,21 +11,21 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.change.probes import check_target
-from gateway.client.mqtt.url import PATH_SIZE_MAX
 from gateway.config.document_models import ProbeTarget
+from gateway.config.keys.proxy import HttpProxy
 from gateway.config.load import check, load
-from gateway.config.proxy import HttpProxy
 from gateway.features.demo.ports import free_port
+from gateway.kit.mqtt.url import PATH_SIZE_MAX
 from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.mqtt.config import MqttUplink
 from gateway.uplink.mqtt.credentials import load_credentials
 from tests.api.connections.connection_rig import assert_result, recording, running
-from tests.certificates import Authority
-from tests.dead_port import dead_port
-from tests.declared_limits import reaches
-from tests.peers import mosquitto, require
-from tests.timeouts import within
-from tests.tinyproxy import tinyproxy
+from tests.support.certificates import Authority
+from tests.support.dead_port import dead_port
+from tests.support.declared_limits import reaches
+from tests.support.peers import mosquitto, require
+from tests.support.timeouts import within
+from tests.support.tinyproxy import tinyproxy
 
 AWS = "a1b2-ats.iot.eu-west-1.amazonaws.com"
 PASSWORD = "s3cret"
@@ -231,7 +231,7 @@ def test_port_path_and_preset_of_a_websocket_url(url, port, path, messages_per_s
     assert model.limits.messages == messages_per_s
 
 
-@reaches("gateway.client.mqtt.url.PATH_SIZE_MAX")
+@reaches("gateway.kit.mqtt.url.PATH_SIZE_MAX")
 @pytest.mark.parametrize(
     ("settings", "expected"),
     [

@@ -8,10 +8,10 @@ from itertools import pairwise
 import pytest
 
 from gateway.uplink.mqtt import connection_monitor
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Broker, Rig
 from tests.uplink.mqtt.strict_broker import Strict, scan, site, unique
-from tests.virtual_time import run
 
 FORBIDDEN = [f"t/{number}" for number in range(1, 21)]
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from tests.support.virtual_time import now_ns, run
 from tests.uplink.mqtt.rejection_rig import FakeOutbox, connect, uplink_with
-from tests.virtual_time import now_ns, run
 
 RESPONSE = b"$iothub/methods/res/200/?$rid=1"
 

@@ -6,8 +6,8 @@ import asyncio
 
 from gateway.core.batch import Cause
 from gateway.pipeline.flow.outbox import Entry
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Broker, Outbox, Rig
-from tests.virtual_time import run
 
 
 class Recorded(Outbox):

@@ -12,16 +12,16 @@ from urllib.parse import unquote
 
 import pytest
 
-from gateway.client.mqtt import sas
-from gateway.client.mqtt.credentials import RereadingOpener
-from gateway.client.mqtt.wire.terms import Version
 from gateway.config.load import check
+from gateway.kit.mqtt import sas
+from gateway.kit.mqtt.credentials import RereadingOpener
+from gateway.kit.mqtt.wire.terms import Version
 from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.mqtt.config import MqttUplink as Model
 from gateway.uplink.mqtt.credentials import load_credentials
 from gateway.uplink.rate_limiter import RateLimiter
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Broker, Rig
-from tests.virtual_time import run
 
 KEY = base64.b64encode(b"a device's key of 32 bytes......")
 HOSTS = {

@@ -6,15 +6,15 @@ import asyncio
 
 import pytest
 
-from gateway.client.mqtt.wire.terms import Version
 from gateway.core.clock import NS_PER_S
+from gateway.kit.mqtt.wire.terms import Version
 from gateway.pipeline.delivery import rejected
 from gateway.pipeline.delivery.rejected_changes import RejectedBuffer
 from gateway.pipeline.flow.uplink import Route
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.strict_broker import Strict, scan, site, unique
 from tests.uplink.rejected_store import stored_counts
-from tests.virtual_time import run
 
 
 @pytest.mark.parametrize("version", [Version.V5, Version.V311])

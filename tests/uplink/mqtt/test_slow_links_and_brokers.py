@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from gateway.client.mqtt.wire.terms import Version
+from gateway.kit.mqtt.wire.terms import Version
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Broker, Rig
-from tests.virtual_time import run
 
 
 class Throttling(Broker):

@@ -10,8 +10,8 @@ import pytest
 from gateway.core.batch import Batch
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.mqtt.uplink import STATUS_EVERY_NS, MqttUplink
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.rejection_rig import FakeOutbox, connect, identifiers, uplink_with
-from tests.virtual_time import run
 
 
 class InjectedError(Exception):

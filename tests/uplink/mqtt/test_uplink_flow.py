@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 
-from gateway.client.mqtt.wire.session import ClientSession
-from gateway.client.mqtt.wire.settings import Settings
-from gateway.client.mqtt.wire.terms import Version
+from gateway.kit.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.mqtt.wire.terms import Version
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.congestion_window import WRITE_BUFFER_BYTES
 from gateway.uplink.mqtt.uplink import GATHER_NS, MqttUplink
+from tests.support.virtual_time import now_ns, run
 from tests.uplink.mqtt.flow_rig import SECOND_NS, FakeClock, FakeEndpoint, FakeOutbox
-from tests.virtual_time import now_ns, run
 
 CONNACK = bytes.fromhex("20 02 00 00")  # accepted, no session: MQTT 3.1.1 section 3.2
 

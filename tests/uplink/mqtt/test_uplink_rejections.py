@@ -8,6 +8,7 @@ import logging
 import pytest
 
 from gateway.uplink.mqtt.uplink import REPLIES_MAX
+from tests.support.virtual_time import now_ns, run
 from tests.uplink.mqtt.rejection_rig import (
     SMALL,
     FakeOutbox,
@@ -18,7 +19,6 @@ from tests.uplink.mqtt.rejection_rig import (
     receive,
     uplink_with,
 )
-from tests.virtual_time import now_ns, run
 
 NOT_AUTHORIZED = bytes.fromhex("20 03 00 87 00")
 

@@ -2,7 +2,7 @@ import asyncio
 
 import pytest
 
-from tests.postgres import postgres
+from tests.support.postgres import postgres
 from tests.uplink.postgres.sites import SinkDriver
 
 

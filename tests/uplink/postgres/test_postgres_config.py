@@ -7,7 +7,7 @@ from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.postgres.compiled import CompiledPostgres
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 from tests.uplink.postgres.sites import batch_of, findings, layout_of, write_site
 
 URL = "postgresql://gateway@127.0.0.1/plant"

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from gateway.uplink.batching.sink import NotReadyError
-from tests.certificates import Authority
-from tests.postgres import postgres
+from tests.support.certificates import Authority
+from tests.support.postgres import postgres
 from tests.system.waiting import until
 from tests.uplink.postgres.sites import batch_of, layout_of
 

@@ -6,7 +6,7 @@ from contextlib import contextmanager, nullcontext
 import asyncpg
 import pytest
 
-from tests.postgres import TEST_SETTINGS, pgbouncer, postgres
+from tests.support.postgres import TEST_SETTINGS, pgbouncer, postgres
 from tests.system.plant import counting_tags
 from tests.system.process import dump_journal, no_tracebacks
 from tests.system.waiting import Background, until

@@ -13,8 +13,8 @@ from gateway.core.errors import LinkError
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.journal.boots import corrected_quality
 from gateway.uplink.batching.sink import BatchRefusedError, NotReadyError
-from tests.certificates import Authority
-from tests.postgres import pgbouncer, postgres
+from tests.support.certificates import Authority
+from tests.support.postgres import pgbouncer, postgres
 from tests.system.waiting import ROOT
 from tests.uplink.postgres.sites import NOW_NS, batch_of, layout_of, run_connection_test
 

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import msgspec
 
-from tests.client.mqtt.wire.pump import Paho
-from tests.peers import mosquitto
+from tests.kit.mqtt.wire.pump import Paho
+from tests.support.peers import mosquitto
 from tests.uplink.sparkplug.node_peer import NodePeer, node_peer
 
 T_MS: Final = 1_700_000_000_000

@@ -8,8 +8,8 @@ from typing import Any
 
 import msgspec
 
-from tests.line_peer import LinePeer, line_peer
-from tests.peers import require
+from tests.support.line_peer import LinePeer, line_peer
+from tests.support.peers import require
 
 
 class NodePeer(LinePeer):

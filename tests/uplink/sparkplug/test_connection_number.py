@@ -7,7 +7,7 @@ from pathlib import Path
 
 from gateway.uplink.sparkplug.bd_seq import BdSeqCounter
 from tests.disk.faulty import Crash, FaultyFileSystem
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 PATH = Path("/state/sparkplug/plant")
 

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from gateway.client.sparkplug.wire.columns import DETAIL, TIME_ORIGIN
-from gateway.client.sparkplug.wire.commands import REBIRTH
-from gateway.client.sparkplug.wire.node import EdgeNode
-from gateway.client.sparkplug.wire.topics import Address
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, COMM_LOST, GOOD, OUT_OF_RANGE, UNCERTAIN
+from gateway.kit.sparkplug.wire.columns import DETAIL, TIME_ORIGIN
+from gateway.kit.sparkplug.wire.commands import REBIRTH
+from gateway.kit.sparkplug.wire.node import EdgeNode
+from gateway.kit.sparkplug.wire.topics import Address
 from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.costs import uplink_lines
+from gateway.pipeline.plan.estimates.costs import uplink_lines
 from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.sparkplug.uplink import CHECK_INTERVAL_NS, HOST_WAIT_CHECKS
 from tests.uplink.sparkplug.node_peer import node_peer

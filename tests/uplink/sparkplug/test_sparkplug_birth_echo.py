@@ -1,4 +1,4 @@
-"""The default check of access rules with MQTT 3.1.1. tests/system/test_sparkplug_access.py has MQTT 5."""
+"""The default check of access rules with MQTT 3.1.1. test_sparkplug_access.py has MQTT 5."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 
-from gateway.core.components import ComponentState
+from gateway.core.health.components import ComponentState
 from gateway.disk.filesystem import RealFileSystem
-from gateway.runtime.uplink_health import assess
+from gateway.runtime.connections.uplink_health import assess
 from gateway.uplink.sparkplug.birth_echo import EchoHistory
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.simulated import Broker
 from tests.uplink.rejected_store import stored_counts
 from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, VALVE_DATA, DroppingBroker, has_received, node
-from tests.virtual_time import run
 
 
 def checking_node(path, broker):

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.client.mqtt.wire.packets import Packet, Publish
-from gateway.client.sparkplug.wire.columns import BirthRow
-from gateway.client.sparkplug.wire.commands import MetricCommand
-from gateway.client.sparkplug.wire.node import EdgeNode
-from gateway.client.sparkplug.wire.payload import (
+from gateway.core.batch import Batch
+from gateway.core.point import Layout, Point, ValueType
+from gateway.kit.mqtt.wire.packets import Packet, Publish
+from gateway.kit.sparkplug.wire.columns import BirthRow
+from gateway.kit.sparkplug.wire.commands import MetricCommand
+from gateway.kit.sparkplug.wire.node import EdgeNode
+from gateway.kit.sparkplug.wire.payload import (
     DataType,
     Metric,
     Payload,
@@ -16,11 +18,9 @@ from gateway.client.sparkplug.wire.payload import (
     encode_payload,
     value_of,
 )
-from gateway.client.sparkplug.wire.topics import Address
-from gateway.core.batch import Batch
-from gateway.core.point import Layout, Point, ValueType
+from gateway.kit.sparkplug.wire.topics import Address
+from tests.support.virtual_time import run
 from tests.uplink.sparkplug.uplink_rig import UplinkRig
-from tests.virtual_time import run
 
 LARGEST = 2**64 - 1
 METER = Layout(device="meter", scan="s", points=[Point(device="meter", tag="count", type=ValueType.INT)])

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from gateway.client.mqtt.wire.packets import Pingresp
 from gateway.core.quality import BAD, PARTIAL, STALE, UNCERTAIN
 from gateway.disk.filesystem import RealFileSystem
+from gateway.kit.mqtt.wire.packets import Pingresp
 from gateway.uplink.sparkplug import deferred
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
+from tests.support.virtual_time import run
 from tests.uplink.sparkplug.uplink_rig import PUMP, UplinkRig, summarise
-from tests.virtual_time import run
 
 
 async def run_inline(work: Callable[[], None]) -> None:

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
+from tests.support.virtual_time import run
 from tests.uplink.rejected_store import stored_counts
 from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, VALVE_DATA, DroppingBroker, has_received, node
-from tests.virtual_time import run
 
 
 def test_the_backlog_is_kept_while_the_broker_drops_everything(tmp_path):

@@ -8,17 +8,17 @@ from typing import Final
 
 import pytest
 
-from gateway.client.mqtt.wire.events import Message, RoundTrip, Subscribed
-from gateway.client.mqtt.wire.packets import Subscription, Will
-from gateway.client.mqtt.wire.reasons import ReasonCode
-from gateway.client.mqtt.wire.settings import Settings
-from gateway.client.sparkplug.wire.columns import BirthRow
-from gateway.client.sparkplug.wire.node import REBIRTH_EVERY_NS, EdgeNode, HostOffline, Outgoing
-from gateway.client.sparkplug.wire.topics import Address
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST, UNCERTAIN
-from tests.client.mqtt.wire.pump import Pump
+from gateway.kit.mqtt.wire.events import Message, RoundTrip, Subscribed
+from gateway.kit.mqtt.wire.packets import Subscription, Will
+from gateway.kit.mqtt.wire.reasons import ReasonCode
+from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.sparkplug.wire.columns import BirthRow
+from gateway.kit.sparkplug.wire.node import REBIRTH_EVERY_NS, EdgeNode, HostOffline, Outgoing
+from gateway.kit.sparkplug.wire.topics import Address
+from tests.kit.mqtt.wire.pump import Pump
 from tests.uplink.sparkplug.host import T_MS, running_host
 
 pytestmark = pytest.mark.interop

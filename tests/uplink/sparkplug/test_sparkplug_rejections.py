@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.strict_broker import Strict
 from tests.uplink.rejected_store import stored_counts
 from tests.uplink.sparkplug.uplink_rig import (
@@ -13,7 +14,6 @@ from tests.uplink.sparkplug.uplink_rig import (
     has_received,
     node,
 )
-from tests.virtual_time import run
 
 
 def test_a_forbidden_device_delays_no_other_and_its_values_arrive_later(tmp_path):

@@ -7,7 +7,7 @@ import pytest
 from gateway.pipeline.flow.outbox import Entry
 from gateway.uplink.sparkplug import unconfirmed as module
 from gateway.uplink.sparkplug.unconfirmed import UnconfirmedDeliveries
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 from tests.uplink.sparkplug.uplink_rig import FakeOutbox
 
 

@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 
-from gateway.client.mqtt.wire.packets import Pingresp
-from gateway.client.sparkplug.wire.payload import decode_payload
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
+from gateway.kit.mqtt.wire.packets import Pingresp
+from gateway.kit.sparkplug.wire.payload import decode_payload
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.strict_broker import Strict
 from tests.uplink.rejected_store import stored_counts
 from tests.uplink.sparkplug.uplink_rig import PUMP, PUMP_DATA, VALVE, UplinkRig, node, summarise
-from tests.virtual_time import run
 
 
 def pump(tags, kind=ValueType.STRING):

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import asyncio
 
-from gateway.client.mqtt.wire.packets import (
+from gateway.core.batch import Cause
+from gateway.core.quality import BAD, COMM_LOST
+from gateway.kit.mqtt.wire.packets import (
     Pingreq,
     Pingresp,
     Publish,
 )
-from gateway.client.mqtt.wire.properties import Properties
-from gateway.client.sparkplug.wire.payload import decode_payload
-from gateway.core.batch import Cause
-from gateway.core.quality import BAD, COMM_LOST
+from gateway.kit.mqtt.wire.properties import Properties
+from gateway.kit.sparkplug.wire.payload import decode_payload
 from gateway.uplink.rate_limiter import RateLimiter
 from gateway.uplink.sparkplug.uplink import CHECK_INTERVAL_NS, DISCONNECT_TIMEOUT_NS
+from tests.support.virtual_time import run
 from tests.uplink.mqtt.flow_rig import SECOND_NS
 from tests.uplink.sparkplug.uplink_rig import PUMP, VALVE, UplinkRig, layout, summarise
-from tests.virtual_time import run
 
 BIRTHS = ["NBIRTH", "DBIRTH pump", "DBIRTH valve"]
 

@@ -8,29 +8,29 @@ from collections import deque
 from collections.abc import Iterable
 from itertools import count
 
-from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, RestoredWhen
-from gateway.client.mqtt.wire.encode import encode
-from gateway.client.mqtt.wire.packets import Connack, Connect, Packet, Pingreq, Publish, Suback, Subscribe
-from gateway.client.mqtt.wire.properties import NONE, Properties
-from gateway.client.mqtt.wire.session import ClientSession
-from gateway.client.mqtt.wire.settings import Settings
-from gateway.client.mqtt.wire.terms import PACKET_BYTES_MAX, Version
-from gateway.client.sparkplug.wire.columns import BirthRow
-from gateway.client.sparkplug.wire.node import EdgeNode, NodeMetrics
-from gateway.client.sparkplug.wire.payload import decode_payload
-from gateway.client.sparkplug.wire.topics import Address
+from gateway.aio.tasks.backoff import Backoff
 from gateway.core.batch import Batch, Cause
 from gateway.core.point import Layout, Point, ValueType
+from gateway.kit.mqtt.wire.encode import encode
+from gateway.kit.mqtt.wire.packets import Connack, Connect, Packet, Pingreq, Publish, Suback, Subscribe
+from gateway.kit.mqtt.wire.properties import NONE, Properties
+from gateway.kit.mqtt.wire.session import ClientSession
+from gateway.kit.mqtt.wire.settings import Settings
+from gateway.kit.mqtt.wire.terms import PACKET_BYTES_MAX, Version
+from gateway.kit.sparkplug.wire.columns import BirthRow
+from gateway.kit.sparkplug.wire.node import EdgeNode, NodeMetrics
+from gateway.kit.sparkplug.wire.payload import decode_payload
+from gateway.kit.sparkplug.wire.topics import Address
 from gateway.pipeline.flow.outbox import Entry
 from gateway.uplink.rate_limiter import RateLimiter
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.uplink import SparkplugUplink
-from tests.client.mqtt.wire.script import packets_in
+from tests.kit.mqtt.wire.script import packets_in
+from tests.support.virtual_time import now_ns
 from tests.uplink.mqtt.flow_rig import FakeClock, FakeEndpoint
 from tests.uplink.mqtt.simulated import Broker, Clock, NetworkLink
 from tests.uplink.rejected_store import rejected_store
-from tests.virtual_time import now_ns
 
 
 def layout(device: str) -> Layout:

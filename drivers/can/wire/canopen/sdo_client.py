@@ -12,7 +12,7 @@ import msgspec
 from drivers.can.wire.canopen import sdo_frames as frames
 from drivers.can.wire.canopen.abort_codes import AbortCode, describe_abort
 from gateway.core.errors import LocalProtocolError
-from gateway.core.transfer_time import transfer_ns
+from gateway.core.timing.transfer_time import transfer_ns
 
 # Limit (CAN): Time by which an SDO transfer may fall behind 50 bytes per second.
 # Beyond: The transfer is aborted.

@@ -31,7 +31,7 @@ from drivers.can.wire.j1939.identifier import (
     TRANSPORT_CONTROL,
     join,
 )
-from gateway.core.transfer_time import transfer_ns
+from gateway.core.timing.transfer_time import transfer_ns
 
 CONNECTIONS_MAX: Final = 64
 """The maximum number of concurrent node-to-node transfers.

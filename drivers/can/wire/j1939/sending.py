@@ -33,7 +33,7 @@ from drivers.can.wire.j1939.identifier import (
     TRANSPORT_DATA,
     join,
 )
-from gateway.core.transfer_time import transfer_ns
+from gateway.core.timing.transfer_time import transfer_ns
 
 WAITING_MAX: Final = 64
 """The maximum number of messages queued behind earlier ones to the same destination."""

@@ -18,8 +18,8 @@ from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
 from gateway.config.faults import validate
-from gateway.config.tree import FilePosition
-from gateway.config.tree import Mapping as Tree
+from gateway.config.parsing.tree import FilePosition
+from gateway.config.parsing.tree import Mapping as Tree
 from gateway.config.values import duration_text, is_name
 from gateway.core.errors import ConfigError
 

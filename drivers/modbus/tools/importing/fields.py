@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from drivers.modbus.tools.importing.draft_builder import DraftBuilder
-from gateway.config.scalars import format_value
-from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, to_python
+from gateway.config.parsing.scalars import format_value
+from gateway.config.parsing.tree import FilePosition, Mapping, Node, Scalar, Sequence, to_python
 
 
 class Fields:

@@ -23,7 +23,7 @@ from drivers.modbus.tools.importing.homeassistant_files import HomeAssistantFile
 from drivers.modbus.tools.importing.homeassistant_structure import Member, is_native, parse_structure
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice
-from gateway.config.tree import Mapping, Node, Scalar, Sequence
+from gateway.config.parsing.tree import Mapping, Node, Scalar, Sequence
 from gateway.config.values import duration_text
 from gateway.core.errors import ConfigError
 

@@ -14,9 +14,9 @@ from typing import Final
 
 from drivers.modbus.tools.importing.draft_builder import DraftBuilder
 from drivers.modbus.tools.importing.homeassistant_yaml import Tagged, read_yaml
-from gateway.config.reader import FILE_BYTES_MAX
-from gateway.config.scalars import clip
-from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence
+from gateway.config.parsing.reader import FILE_BYTES_MAX
+from gateway.config.parsing.scalars import clip
+from gateway.config.parsing.tree import FilePosition, Mapping, Node, Scalar, Sequence
 from gateway.core.encoding.text_files import decode_unicode
 from gateway.core.errors import ConfigError
 

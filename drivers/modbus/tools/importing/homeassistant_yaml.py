@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import yaml
 
-from gateway.config.scalars import clip
-from gateway.config.syntax import describe_yaml_error
-from gateway.config.tree import Atom, FilePosition, Mapping, Node, Scalar, Sequence
+from gateway.config.parsing.scalars import clip
+from gateway.config.parsing.syntax import describe_yaml_error
+from gateway.config.parsing.tree import Atom, FilePosition, Mapping, Node, Scalar, Sequence
 from gateway.core.errors import ConfigError
 
 _DEPTH_MAX: Final = 32

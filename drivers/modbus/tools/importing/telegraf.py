@@ -14,8 +14,8 @@ from drivers.modbus.tools.importing.draft_builder import TABLES, DraftBuilder, a
 from drivers.modbus.tools.importing.fields import Fields
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice
-from gateway.config.toml_tree import read_toml
-from gateway.config.tree import Scalar
+from gateway.config.parsing.toml_tree import read_toml
+from gateway.config.parsing.tree import Scalar
 from gateway.config.values import NANOSECONDS, duration_text
 
 _ORDERS: Final = {

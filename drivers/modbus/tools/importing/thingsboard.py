@@ -14,8 +14,8 @@ from drivers.modbus.tools.importing.draft_builder import DraftBuilder, at, facto
 from drivers.modbus.tools.importing.fields import Fields
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice, DraftTag
-from gateway.config.jsonc import read_json
-from gateway.config.tree import Mapping, Scalar
+from gateway.config.parsing.jsonc import read_json
+from gateway.config.parsing.tree import Mapping, Scalar
 from gateway.config.values import duration_text
 from gateway.core.errors import ConfigError
 

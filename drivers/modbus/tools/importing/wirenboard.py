@@ -20,8 +20,8 @@ from drivers.modbus.tools.importing.draft_builder import (
 from drivers.modbus.tools.importing.fields import Fields, to_number
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice
-from gateway.config.jsonc import read_json
-from gateway.config.tree import Mapping
+from gateway.config.parsing.jsonc import read_json
+from gateway.config.parsing.tree import Mapping
 from gateway.config.values import duration_text
 from gateway.core.errors import ConfigError
 

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 from pydantic_core import PydanticCustomError
 
-from gateway.config.scalars import choice, format_choices
+from gateway.config.parsing.scalars import choice, format_choices
 from gateway.config.values import duration_ns, duration_text
 
 RULES_MAX: Final = 64

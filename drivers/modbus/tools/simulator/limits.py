@@ -7,9 +7,9 @@ from typing import Final
 
 from drivers.modbus.encode import raw_span
 from drivers.modbus.field import DataType, Family, Field
-from gateway.client.simulated_values import FLOAT_MAX, ValueLimits, ValueShape
-from gateway.core.scale import Scale, ScaleTable
-from gateway.core.text_codec import is_wide
+from gateway.core.encoding.text_codec import is_wide
+from gateway.core.values.scale import Scale, ScaleTable
+from gateway.kit.simulate.simulated_values import FLOAT_MAX, ValueLimits, ValueShape
 
 _SHAPES: Final = {
     Family.STRING: ValueShape.TEXT,

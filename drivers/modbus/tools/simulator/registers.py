@@ -9,10 +9,10 @@ from typing import Final
 from drivers.modbus.decode import Decoder, compile_block
 from drivers.modbus.encode import wire_mask
 from drivers.modbus.field import Field
-from drivers.modbus.pack import Pack, compile_pack
+from drivers.modbus.serving.pack import Pack, compile_pack
 from drivers.modbus.wire.pdu import ExceptionCode, Table, pack_bits, unpack_bits
-from gateway.client.simulated_values import ValueGenerator
 from gateway.core.point import Point, Value
+from gateway.kit.simulate.simulated_values import ValueGenerator
 
 _EXTENT_MAX: Final = 128  # maximum size of one value, which bounds how far before a range to search
 

@@ -21,10 +21,10 @@ from drivers.modbus.wire.pdu_identity import Identity
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession, UnknownUnit
 from gateway.aio.endpoint import Endpoint
-from gateway.aio.listener import Limits, Listener, Medium
-from gateway.aio.pty import PtyOpener
-from gateway.aio.serial import SerialOpener
-from gateway.aio.tcp import socket_address
+from gateway.aio.server.listener import Limits, Listener, Medium
+from gateway.aio.transport.pty import PtyOpener
+from gateway.aio.transport.serial import SerialOpener
+from gateway.aio.transport.tcp import socket_address
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.serial_line import SerialLine

@@ -16,11 +16,11 @@ from drivers.modbus.tools.simulator.limits import value_limits
 from drivers.modbus.tools.simulator.registers import Item, Registers
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ExceptionCode, Table
-from gateway.client.simulated_values import ValueGenerator, generator_for
 from gateway.config.site import DeviceSpec, TagSpec
 from gateway.core.errors import ConfigError
 from gateway.core.point import Point, Value, ValueType
-from gateway.core.scale import Scale
+from gateway.core.values.scale import Scale
+from gateway.kit.simulate.simulated_values import ValueGenerator, generator_for
 
 _POWERS: Final = (-2, -1, 0, 1, 2, 3)  # powers of ten that SunSpec devices typically use
 # times, in seconds, at which a motion is sampled to choose its scale

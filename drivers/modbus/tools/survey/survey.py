@@ -15,7 +15,7 @@ import msgspec
 
 from drivers.modbus.address import Address
 from drivers.modbus.one_shot_client import Exchange, OneShotClient
-from drivers.modbus.parallel import build_probe_reads, probe_concurrency
+from drivers.modbus.polling.parallel import build_probe_reads, probe_concurrency
 from drivers.modbus.tools.survey.ranges import Range, Read, ReadOutcome, search
 from drivers.modbus.wire import pdu as p
 from drivers.modbus.wire.client import Event, ExceptionResponse, Lost, Mismatched, Response, TimedOut

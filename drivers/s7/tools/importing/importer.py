@@ -24,12 +24,12 @@ from drivers.s7.tools.importing.source import (
     parse_source,
 )
 from drivers.s7.tools.importing.tag_table import TAGS_MAX, TableTag
-from gateway.config.bounded_read import TABLE_BYTES_MAX, read_bounded
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
 from gateway.config.faults import validate
-from gateway.config.scalars import choice, clip
-from gateway.config.tree import FilePosition
-from gateway.config.tree import Mapping as Tree
+from gateway.config.parsing.bounded_read import TABLE_BYTES_MAX, read_bounded
+from gateway.config.parsing.scalars import choice, clip
+from gateway.config.parsing.tree import FilePosition
+from gateway.config.parsing.tree import Mapping as Tree
 from gateway.config.values import NAME_SIZE_MAX
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError

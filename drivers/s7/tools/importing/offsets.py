@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from drivers.s7.tools.importing.source import DEPTH_MAX, Array, DataType, Interface, Member, Named, Struct
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError
 
 _NAMES_BY_BITS: Final = {

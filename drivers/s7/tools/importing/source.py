@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple, TypeAlias
 
-from gateway.config.scalars import clip
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.scalars import clip
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError
 
 # Limit (S7): Nesting of structures, arrays and PLC data types in an imported source.

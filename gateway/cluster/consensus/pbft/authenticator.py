@@ -10,7 +10,7 @@ from gateway.cluster.consensus.agenda import Agenda
 from gateway.cluster.consensus.pbft.keys import Keys
 from gateway.cluster.consensus.pbft.messages import DECODER, ENCODER, Message, Sealed
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 
 
 class Authenticator:

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 
 NULL: Final = hashlib.sha256(b"").digest()
 """The digest of the null request, whose execution is a no-op (section 4.4)."""

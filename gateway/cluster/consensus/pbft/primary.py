@@ -10,7 +10,7 @@ from gateway.cluster.consensus.pbft.messages import ENCODER, Batch, Request, dec
 from gateway.cluster.consensus.pbft.requests import RequestKey, Requests, size_of
 from gateway.cluster.consensus.pbft.settings import Settings
 from gateway.cluster.consensus.pbft.slots import Slots
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 
 _BATCH_BYTES: Final = 64  # size of a batch excluding its requests
 

@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from gateway.api.management.access_log import AccessLog
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.request import Request, Response
 from gateway.api.route import Route
 from gateway.core.role import Role

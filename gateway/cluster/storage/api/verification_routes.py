@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.management.access_log import AccessLog
+from gateway.api.management.auth.access_log import AccessLog
 from gateway.api.request import Request, Response
 from gateway.api.route import Route
 from gateway.cluster.storage.api.applications import AskStorage

@@ -7,10 +7,10 @@ from typing import Final
 import grpc
 
 from gateway.cluster.storage.applications.issuer import InvalidCredentialsError, TokenIssuer
-from gateway.cluster.storage.calls import Call
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated import application_service_pb2 as schema
 from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
+from gateway.cluster.storage.rpc.calls import Call
 
 
 class ApplicationService:

@@ -16,7 +16,6 @@ from gateway.cluster.storage.applications.rate_limited_log import RateLimitedLog
 from gateway.cluster.storage.applications.rights import READ, READ_TAGS, WRITE
 from gateway.cluster.storage.applications.rules import CHANGING, RULES
 from gateway.cluster.storage.applications.tokens import InvalidTokenError, check
-from gateway.cluster.storage.calls import ProvisionalRejectionError, as_failure
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import (
     REASON_CHANGED,
@@ -25,6 +24,7 @@ from gateway.cluster.storage.generated.error_pb2 import (
     REASON_NOT_FOUND,
     Reason,
 )
+from gateway.cluster.storage.rpc.calls import ProvisionalRejectionError, as_failure
 from gateway.core.clock import Clock
 
 _log = logging.getLogger("gateway.storage")
@@ -65,7 +65,7 @@ class Caller:
 
 class ApplicationAuthoriser:
     """Authorises calls using the application directory. Implements
-    `gateway.cluster.storage.calls.CallAuthoriser`.
+    `gateway.cluster.storage.rpc.calls.CallAuthoriser`.
     """
 
     def __init__(

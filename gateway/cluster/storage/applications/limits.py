@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.cluster.storage.applications.records import Limits
-from gateway.core.token_bucket import TokenBucket
+from gateway.core.timing.token_bucket import TokenBucket
 
 
 class Rate(TokenBucket):

@@ -21,9 +21,9 @@ from gateway.cluster.storage.entries import KEYS
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
+from gateway.core.encoding.jwt import base64url, decode_base64url
 from gateway.core.errors import GatewayError
-from gateway.core.jwt import base64url, decode_base64url
 
 PREFIX: Final = KEYS + b"tokens/"
 RENEW_AFTER_MS: Final = 12 * 3_600_000

@@ -12,8 +12,8 @@ import msgspec
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from gateway.core.decoding import DECODE_ERRORS
-from gateway.core.jwt import MalformedTokenError, UnverifiedToken, encode_token
+from gateway.core.encoding.decoding import DECODE_ERRORS
+from gateway.core.encoding.jwt import MalformedTokenError, UnverifiedToken, encode_token
 
 ALGORITHM: Final = "EdDSA"
 TOKEN_LIFETIME_S: Final = 600

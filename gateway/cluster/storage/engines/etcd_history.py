@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 
 import grpc
 
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.engines.etcd_client import ATTEMPT_TIMEOUT_S, RANGE, EtcdClient, EtcdError
 from gateway.cluster.storage.engines.etcd_writes import Layout

@@ -12,14 +12,14 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
+from gateway.cluster.state.store import Store
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.engines.nats_log import Entry, JetStream, LogGapError
 from gateway.cluster.storage.engines.nats_snapshots import Snapshot, SnapshotList, Snapshots
 from gateway.cluster.storage.engines.nats_writer import LogWriter
-from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Request
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")

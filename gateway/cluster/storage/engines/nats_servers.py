@@ -14,11 +14,11 @@ from urllib.parse import urlsplit
 import msgspec
 
 from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.aio.tls import verifying_context
-from gateway.aio.waiting import wait_at_most
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.engines.nats_link import TIMEOUT_S as PATIENCE_S
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
 TIMEOUT_S: Final = 3.0

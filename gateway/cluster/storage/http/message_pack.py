@@ -19,7 +19,7 @@ from google.protobuf.message_factory import GetMessageClass
 from gateway.cluster.storage.generated import entry_pb2
 from gateway.cluster.storage.http.message_size import exceeds
 from gateway.cluster.storage.limits import LIST_ITEMS_MAX
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 
 EXTENSIONS: Final = MappingProxyType(
     {

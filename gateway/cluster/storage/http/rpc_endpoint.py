@@ -18,12 +18,12 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
-from gateway.api.web_connection import mark_authenticated
-from gateway.cluster.storage.calls import CallAuthoriser, RpcService, as_failure, build_handler
+from gateway.api.web.web_connection import mark_authenticated
 from gateway.cluster.storage.errors import Failure, fault_from_trailers, invalid
 from gateway.cluster.storage.http.message_pack import InvalidMessageError, check_size, decode, encode
 from gateway.cluster.storage.limits import MESSAGE_BYTES_MAX
 from gateway.cluster.storage.parsing import Authenticate, too_large
+from gateway.cluster.storage.rpc.calls import CallAuthoriser, RpcService, as_failure, build_handler
 from gateway.core.errors import GatewayError
 
 TYPE: Final = "application/vnd.msgpack"  # the media type registered with IANA

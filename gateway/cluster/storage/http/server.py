@@ -14,9 +14,9 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute
 
-from gateway.api.web_server import BACKLOG, WebLimits, WebServer
-from gateway.core.components import ListenerLoad
+from gateway.api.web.web_server import BACKLOG, WebLimits, WebServer
 from gateway.core.errors import GatewayError
+from gateway.core.health.components import ListenerLoad
 
 _log = logging.getLogger("gateway.storage")
 

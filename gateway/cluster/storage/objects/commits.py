@@ -8,7 +8,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.storage.calls import Application, ProvisionalRejectionError
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine, NoAnswer, SessionEndedError, WriteIdentity
 from gateway.cluster.storage.entries import CHUNK_BYTES, DETAILS, Details, Manifest, object_line
@@ -16,12 +15,13 @@ from gateway.cluster.storage.entry_messages import content_type_of, encode_key, 
 from gateway.cluster.storage.errors import Failure, invalid
 from gateway.cluster.storage.generated.error_pb2 import REASON_CHANGED, REASON_NOT_FOUND
 from gateway.cluster.storage.generated.object_service_pb2 import ChunkReceipt, CommitRequest
-from gateway.cluster.storage.indexer import Indexer
 from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
 from gateway.cluster.storage.objects.receipts import ReceiptSigner
 from gateway.cluster.storage.objects.replicas import Replicas
 from gateway.cluster.storage.objects.retention import Retention, fits
 from gateway.cluster.storage.objects.running_hashes import RunningHashes
+from gateway.cluster.storage.rpc.calls import Application, ProvisionalRejectionError
+from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Check, Put, Transaction
 from gateway.core.clock import Clock

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError
 from gateway.cluster.storage.objects.s3_chunks import S3Chunks
 from gateway.core.errors import StorageFull

@@ -15,9 +15,9 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import MEMBERS
 from gateway.cluster.storage.objects.chunk_files import digest_of
 from gateway.cluster.storage.shared_keys import SharedKey
-from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageFull
+from gateway.core.timing.backoff import BasicBackoff
 
 _log = logging.getLogger("gateway.storage")
 

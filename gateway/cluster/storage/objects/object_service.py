@@ -8,9 +8,8 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final, Protocol
 
-from gateway.cluster.rejections import WriteDeniedError
 from gateway.cluster.rule_guards import RuleGuards
-from gateway.cluster.storage.calls import Call
+from gateway.cluster.state.rejections import WriteDeniedError
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.entries import CHUNK_BYTES, Details, Manifest
@@ -26,6 +25,7 @@ from gateway.cluster.storage.objects.receipts import ReceiptSigner
 from gateway.cluster.storage.objects.replicas import Replicas
 from gateway.cluster.storage.objects.retention import Retention
 from gateway.cluster.storage.objects.running_hashes import RunningHashes
+from gateway.cluster.storage.rpc.calls import Call
 from gateway.cluster.storage.sessions import Sessions
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Put

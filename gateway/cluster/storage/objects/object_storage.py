@@ -15,7 +15,6 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import MEMBERS
-from gateway.cluster.storage.indexer import Indexer
 from gateway.cluster.storage.objects.chunk_files import FOLDERS, ChunkFiles, DamagedChunkError
 from gateway.cluster.storage.objects.commits import Commits
 from gateway.cluster.storage.objects.disk import ChunkDisk
@@ -29,6 +28,7 @@ from gateway.cluster.storage.objects.running_hashes import RunningHashes
 from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.cluster.storage.objects.s3_chunks import S3Chunks
 from gateway.cluster.storage.objects.upkeep import Upkeep
+from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.sessions import Sessions
 from gateway.cluster.storage.shared_keys import SharedKey
 from gateway.cluster.wire.commands import Delete, Put

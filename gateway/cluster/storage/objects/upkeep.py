@@ -16,14 +16,14 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import CHUNK_BYTES, DETAILS, LOCKS, VERSIONS, split_version_key
 from gateway.cluster.storage.errors import Failure
-from gateway.cluster.storage.index import EntryIndex
-from gateway.cluster.storage.indexer import Indexer
 from gateway.cluster.storage.objects.chunk_files import FOLDERS
 from gateway.cluster.storage.objects.members import ChunkHolder, MemberUnavailableError, rank
 from gateway.cluster.storage.objects.receipts import RECEIPT_LIFETIME_S
 from gateway.cluster.storage.objects.replicas import Replicas
 from gateway.cluster.storage.objects.retention import Retention
-from gateway.cluster.storage.set_aside import set_aside_chunks
+from gateway.cluster.storage.objects.set_aside import set_aside_chunks
+from gateway.cluster.storage.search.index import EntryIndex
+from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.clock import Clock

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from typing import Final, TypeAlias
 
 from gateway.cluster.replication.advice import Advice, advice_error, choose_send, expects_reads
-from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.sites.ports import Backlog
 from gateway.core.errors import GatewayError
 from gateway.features.forecasts.api import SeriesRequest

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from typing import Final
 
-from gateway.cluster.lease import Lease
+from gateway.cluster.remote.lease import Lease
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError

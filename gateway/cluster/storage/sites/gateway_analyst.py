@@ -9,7 +9,7 @@ import msgspec
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.request import ProblemDetails
 from gateway.cluster.replication.advice import Advice
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.features.forecasts.api import CLASSES_PATH, SERIES_PATH, ClassAdvice, ClassRequest, SeriesRequest
 

@@ -10,7 +10,7 @@ from typing import ClassVar, Final, Protocol
 import msgspec
 
 from gateway.cluster.replication.cost import WAIT_S_MAX
-from gateway.cluster.storage.sites.config import SitesSection
+from gateway.cluster.settings.sites import SitesSection
 from gateway.cluster.storage.sites.ports import AgentResponse, Backlog, Handler, SiteLines, SiteRequest
 from gateway.core.errors import GatewayError
 

@@ -10,10 +10,10 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.listener import Connection
-from gateway.aio.pump import explain
-from gateway.aio.tcp import TcpOpener
-from gateway.cluster.storage.sites.config import site_name
+from gateway.aio.server.listener import Connection
+from gateway.aio.transport.pump import explain
+from gateway.aio.transport.tcp import TcpOpener
+from gateway.cluster.settings.sites import site_name
 from gateway.cluster.storage.sites.link import SiteLink
 from gateway.cluster.storage.sites.ports import (
     Handler,
@@ -23,8 +23,8 @@ from gateway.cluster.storage.sites.ports import (
     Urgency,
 )
 from gateway.cluster.storage.sites.wire.frames import Hello
-from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import Clock
+from gateway.core.timing.backoff import BasicBackoff
 
 _log = logging.getLogger("gateway.sites")
 

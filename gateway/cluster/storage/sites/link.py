@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.listener import Connection
-from gateway.aio.pump import Pump, Traffic
+from gateway.aio.server.listener import Connection
+from gateway.aio.transport.pump import Pump, Traffic
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.sites.ports import (
     Handler,
@@ -29,10 +29,10 @@ from gateway.cluster.storage.sites.wire.line_session import (
     RequestReceived,
     ResponseReceived,
 )
-from gateway.core.admission import Phase
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
+from gateway.core.health.admission import Phase
 
 _log = logging.getLogger("gateway.sites")
 

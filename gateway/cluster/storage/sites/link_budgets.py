@@ -6,7 +6,7 @@ import math
 from typing import Final
 
 from gateway.cluster.replication.cost import GIGABYTE
-from gateway.cluster.storage.sites.config import SitesSection
+from gateway.cluster.settings.sites import SitesSection
 from gateway.core.clock import NS_PER_S, Clock
 
 BUDGET_DAYS: Final = 30

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TypeVar
 
+from gateway.cluster.settings.sites import SitesSection
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.changes.changes import Changes
-from gateway.cluster.storage.sites.config import SitesSection
 from gateway.cluster.storage.sites.lag_watch import LagWatch
 from gateway.cluster.storage.sites.policies import Policies
 from gateway.cluster.storage.sites.ports import Part, SiteLines

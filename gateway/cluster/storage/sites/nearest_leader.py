@@ -8,7 +8,7 @@ from typing import Final, Protocol
 
 from gateway.cluster.replication.decision import Verdict
 from gateway.cluster.replication.latency import LeaderChoice
-from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.sites.ports import SiteLines
 from gateway.core.errors import GatewayError
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from gateway.cluster.settings.sites import SitesSection
 from gateway.cluster.storage.objects.object_storage import ObjectStorage
 from gateway.cluster.storage.sites.advisor import Analyst
 from gateway.cluster.storage.sites.agent_store import AgentStore
@@ -13,7 +14,6 @@ from gateway.cluster.storage.sites.agreement.agreement import Agreement
 from gateway.cluster.storage.sites.agreement.classification import ClassifierPorts
 from gateway.cluster.storage.sites.changes.changes import Changes
 from gateway.cluster.storage.sites.changes.files import FileStore
-from gateway.cluster.storage.sites.config import SitesSection
 from gateway.cluster.storage.sites.pause_notices import PauseNotices
 from gateway.cluster.storage.sites.policies import Policies
 from gateway.cluster.storage.sites.ports import Part, SiteLines

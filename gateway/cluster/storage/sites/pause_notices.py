@@ -13,12 +13,12 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from gateway.cluster.paused_rules import PAUSED, PausedRules
 from gateway.cluster.replication.rules import RuleFinder
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.paused_rules import PAUSED, PausedRules
 from gateway.cluster.storage.paused_copies import FETCH_TIMEOUT_S, PausedCopies
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.policies import Policies
 from gateway.cluster.storage.sites.ports import (
     AgentResponse,
@@ -29,7 +29,7 @@ from gateway.cluster.storage.sites.ports import (
     SiteRequest,
 )
 from gateway.cluster.wire.commands import Delete, Put
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.cluster.storage.sites.config import SitesSection
+from gateway.cluster.settings.sites import SitesSection
 
 
 def describe_sites(section: SitesSection, own_site: str) -> list[str]:

@@ -26,9 +26,9 @@ from gateway.cluster.replication.decision import (
 from gateway.cluster.replication.predictive import SHIFTS, Prefetch, ReadForecaster, ReadHistory
 from gateway.cluster.replication.rivals import Costs
 from gateway.cluster.replication.rules import RuleFinder
+from gateway.cluster.settings.sites import SiteRule, SitesSection
 from gateway.cluster.storage.sites.advisor import Advisor, Analyst
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
-from gateway.cluster.storage.sites.config import SiteRule, SitesSection
 from gateway.cluster.storage.sites.link_budgets import LinkBudgets
 from gateway.cluster.storage.sites.nearest_leader import LeadershipPort, NearestLeader
 from gateway.cluster.storage.sites.ports import (
@@ -48,7 +48,7 @@ from gateway.cluster.storage.sites.unused_copies import UnusedCopies
 from gateway.cluster.storage.sites.use import UseSums
 from gateway.cluster.wire.commands import Put
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.features.forecasts.forecast import autoregressive
 

@@ -8,8 +8,8 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.cluster.settings.send_config import SendByClass
 from gateway.cluster.storage.entries import ValueClass
-from gateway.cluster.storage.sites.send_config import SendByClass
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 from gateway.features.forecasts.api import ClassAdvice, ClassRequest, KeyDescription

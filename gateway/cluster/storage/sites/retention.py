@@ -12,21 +12,21 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from gateway.cluster.guards import guard_key
-from gateway.cluster.rejections import KEPT
 from gateway.cluster.replication.compliance import Compliance, ComplianceRule, Entry, Violation
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.rejections import KEPT
 from gateway.cluster.storage.copy import LAST
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.entries import DETAILS, Details, versions_prefix
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import SITES, AgentResponse, Handler, SiteLines, SiteRequest
 from gateway.cluster.storage.sites.sizes import stored_size
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.cluster.write_rules import Changes, WriteRules, keep_lock
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.core.probation import Probation
 

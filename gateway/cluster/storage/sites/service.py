@@ -14,23 +14,23 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium
-from gateway.aio.pump import Owner
+from gateway.aio.server.listener import Connection, EvictionPolicy, Limits, Listener, Medium
 from gateway.aio.tls import TlsFiles, client_context, server_context
+from gateway.aio.transport.pump import Owner
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.wire import Reply, SiteLag, SitesSettings, SitesState, SiteState, WireRequest
 from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.settings.sites import SitesSection
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engines.choice import OpenEngine
-from gateway.cluster.storage.error_replies import error_reply
 from gateway.cluster.storage.objects.object_storage import ObjectStorage
+from gateway.cluster.storage.rpc.error_replies import error_reply
 from gateway.cluster.storage.sites.agent import Agent
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
 from gateway.cluster.storage.sites.changes.changes import Changes
 from gateway.cluster.storage.sites.changes.files import FileStore
-from gateway.cluster.storage.sites.config import SitesSection
 from gateway.cluster.storage.sites.gateway_analyst import request_advice, request_classes
 from gateway.cluster.storage.sites.lines import SiteConnections, SiteRoute
 from gateway.cluster.storage.sites.monitoring import find_part, monitoring_parts

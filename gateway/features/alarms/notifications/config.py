@@ -10,17 +10,17 @@ from urllib.parse import urlsplit
 import msgspec
 from pydantic import Field
 
-from gateway.config.alarms import Priority
 from gateway.config.faults import Collector
 from gateway.config.form_hints import FormHints
-from gateway.config.links import resolve_file_paths
+from gateway.config.keys.alarms import Priority
+from gateway.config.keys.proxy import HttpProxy, proxy_problems
+from gateway.config.keys.publish import Patterns
+from gateway.config.keys.slow_lines import DayHours
 from gateway.config.model import Model, Name
-from gateway.config.proxy import HttpProxy, proxy_problems
-from gateway.config.publish import Patterns
-from gateway.config.reading import Reading
+from gateway.config.parsing.tree import Mapping as MappingNode
+from gateway.config.resolve.links import resolve_file_paths
+from gateway.config.resolve.reading import Reading
 from gateway.config.secret_marks import Secret, SecretEntries
-from gateway.config.slow_lines import DayHours
-from gateway.config.tree import Mapping as MappingNode
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text
 from gateway.core.errors import Problem
 from gateway.features.alarms.notifications.template_check import template_problems

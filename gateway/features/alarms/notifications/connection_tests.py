@@ -13,13 +13,13 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from gateway.aio.blocking_call import BlockingCall
 from gateway.aio.connection_steps import describe_http_status, step_connect
-from gateway.aio.pump import explain
+from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.aio.tls import TlsFiles, client_context
+from gateway.aio.transport.pump import explain
+from gateway.config.keys.zones import load_zone
 from gateway.config.site import Site
 from gateway.config.values import HostPort
-from gateway.config.zones import load_zone
 from gateway.core.connection_test import WAIT_S, Connection, ConnectionTest, Tester, no_claims
 from gateway.core.errors import LinkError
 from gateway.features.alarms.notifications.config import MailServer, NotifySpec, Recipient, port_error

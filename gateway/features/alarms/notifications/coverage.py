@@ -7,12 +7,12 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.config.device_tags import filter_tags
 from gateway.config.site import Site
 from gateway.config.tag import has_alarm
+from gateway.config.tags.device_tags import filter_tags
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, uplink_source
 from gateway.core.errors import Problem
-from gateway.core.tag_index import TagIndex
+from gateway.core.matching.tag_index import TagIndex
 from gateway.features.alarms.config import alarms_section
 from gateway.features.alarms.enabled import linked_devices
 from gateway.features.alarms.notifications.config import NotifySpec, Recipient

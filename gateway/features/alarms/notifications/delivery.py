@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from gateway.aio.blocking_call import BlockingCall
+from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.core.alarms import AlarmPriority
 from gateway.core.formatting import rfc3339
 from gateway.features.alarms.notifications.config import MailServer, Recipient

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from gateway.aio.bounded_smtp import BoundedSmtp
 from gateway.aio.tls import verifying_context
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import GatewayError
 from gateway.features.alarms.notifications.config import MailServer
 

@@ -13,7 +13,8 @@ from typing import Final
 import msgspec
 
 from gateway.core.alarms import AlarmState
-from gateway.core.components import (
+from gateway.core.formatting import rfc3339
+from gateway.core.health.components import (
     PROCESS_NAME,
     STALL_NS,
     Component,
@@ -21,7 +22,6 @@ from gateway.core.components import (
     ComponentState,
     component_id,
 )
-from gateway.core.formatting import rfc3339
 from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.ledger import Find, Ledger, Now, SavedLedger
 from gateway.features.alarms.notifications.mail import Rejection

@@ -12,17 +12,17 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.api.ports import Ports, UplinkMessages
+from gateway.config.keys.zones import load_zone
 from gateway.config.site import Site
 from gateway.config.values import duration_text
-from gateway.config.zones import load_zone
 from gateway.core.alarms import AlarmPriority, Alarms, AlarmState, Fault, FaultSources, ReportedAlarms
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.components import Component
-from gateway.core.duty import Duty, Output, OutputGate
 from gateway.core.errors import ConfigError, GatewayError, StorageError
+from gateway.core.health.components import Component
+from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch
 from gateway.disk.atomic_file import AtomicFile

@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
-from gateway.config.scalars import did_you_mean, format_choices, format_value
+from gateway.config.parsing.scalars import did_you_mean, format_choices, format_value
 from gateway.core.errors import PathPart, Problem
 
 PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")

@@ -17,8 +17,8 @@ from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.aio.http.single_request import send
-from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
-from gateway.config.proxy import HttpProxy
+from gateway.config.keys.proxy import HttpProxy
+from gateway.config.parsing.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.features.alarms.notifications.config import port_error
 from gateway.features.alarms.notifications.mail import ContentRejectedError, DeliveryError
 

@@ -9,8 +9,8 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from gateway.config.site import Site
+from gateway.config.tags.virtual import VirtualTag
 from gateway.config.values import duration_ns
-from gateway.config.virtual import VirtualTag
 
 _NAME: Final = r"[\w-]+(?:/[\w-]+)?"
 _SUM: Final = re.compile(rf"{_NAME}( \+ {_NAME})+")

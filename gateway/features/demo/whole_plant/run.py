@@ -19,8 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.process import on_stop_signal
-from gateway.client.simulate.site import SimulatedSite
+from gateway.aio.host.process import on_stop_signal
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.clock import TrustedClock
@@ -34,6 +33,7 @@ from gateway.features.demo.run import CONSOLE, create_guest_token, gateway_comma
 from gateway.features.demo.sample_dashboard import install_dashboard
 from gateway.features.demo.whole_plant.checker import TOPICS, Checker, Counts
 from gateway.features.demo.whole_plant.simulators import require_extras, simulators_of
+from gateway.kit.simulate.site import SimulatedSite
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.console import Console
 from gateway.terminal.gateway_client import GatewayClient

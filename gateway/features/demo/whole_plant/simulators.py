@@ -5,11 +5,11 @@ from __future__ import annotations
 from importlib.util import find_spec
 
 from drivers.kinds import DRIVER_LIBRARIES, NOT_NEEDED_BY_THE_PLANT
-from gateway.client.simulate.site import SiteSimulator
 from gateway.config.document_models import DocumentsSpec
-from gateway.config.installing import install_instructions
+from gateway.config.plugins.installing import install_instructions
 from gateway.config.site import Site
 from gateway.core.errors import GatewayError
+from gateway.kit.simulate.site import SiteSimulator
 from gateway.pipeline.plan.plugins import load_driver_part
 
 

@@ -25,7 +25,7 @@ class Hooks(CommandHooks):
         """Warn of documents on an unencrypted disk, and of ineffective optional destinations."""
         if "documents" in site.sections:
             from gateway.config.document_models import DocumentsSpec
-            from gateway.features.documents.disk_warning import unencrypted_documents
+            from gateway.features.documents.checks.disk_warning import unencrypted_documents
             from gateway.features.documents.missed.advice import optional_warnings
 
             yield from unencrypted_documents(site, state)
@@ -70,7 +70,7 @@ class Hooks(CommandHooks):
         """Yield the lane of the documents, if the journal has one."""
         from gateway.disk.filesystem import RealFileSystem
         from gateway.features.documents.cli.journal import stat_fields, stat_lines
-        from gateway.features.documents.inspection import inspect_documents
+        from gateway.features.documents.storage.inspection import inspect_documents
 
         if (view := inspect_documents(journal, RealFileSystem())) is not None:
             yield JournalPart("documents", tuple(stat_lines(view)), view.lane, stat_fields(view))

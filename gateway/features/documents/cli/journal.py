@@ -15,8 +15,8 @@ from gateway.terminal.journal import parse_position, report_damage
 from gateway.terminal.json_output import ALWAYS_JSON_OPTION
 
 if TYPE_CHECKING:
-    from gateway.features.documents.inspection import DocumentsView
     from gateway.features.documents.records import StoredDocument
+    from gateway.features.documents.storage.inspection import DocumentsView
 
 
 @click.command("documents", short_help="Print a journal's documents, without their content.")
@@ -30,7 +30,7 @@ def journal_documents(directory: Path, after: str) -> None:
     destinations that it is still queued for. The exit code is 1 if the journal is damaged.
     """
     from gateway.disk.filesystem import RealFileSystem
-    from gateway.features.documents.inspection import inspect_documents
+    from gateway.features.documents.storage.inspection import inspect_documents
     from gateway.pipeline.journal.inspection import journal_directory
 
     position = parse_position(after)

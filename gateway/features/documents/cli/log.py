@@ -10,10 +10,10 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.client.audit_files import audit_lines
-from gateway.config.time_parsing import parse_time_ns
+from gateway.config.keys.time_parsing import parse_time_ns
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import first_few, format_count, rfc3339
+from gateway.kit.audit_files import audit_lines
 from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.text import table
 

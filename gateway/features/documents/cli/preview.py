@@ -9,7 +9,7 @@ from typing import Final
 
 import click
 
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import format_count
 from gateway.features.documents.api import EditPreview, FieldChange
@@ -37,7 +37,7 @@ def preview_file(
     """
     from gateway.config.document_models import DocumentsSpec
     from gateway.config.load import load
-    from gateway.config.scalars import choice
+    from gateway.config.parsing.scalars import choice
     from gateway.features.documents.preview import files
     from gateway.features.documents.preview.outputs import Previewer
     from gateway.pipeline.plan.document_kinds import DocumentKinds

@@ -1,4 +1,4 @@
 """Optional destinations: the documents that they miss while their queue is full, and catching up.
 
-Start with `ledger`. `relocation` keeps their queues from filling the disk.
+Start with `gateway.features.documents.storage.ledger`. `relocation` keeps their queues from filling the disk.
 """

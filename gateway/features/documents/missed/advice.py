@@ -8,7 +8,7 @@ from itertools import combinations_with_replacement, product
 from gateway.config.document_models import PATIENTS, UPLINK, DocumentsSpec
 from gateway.core.errors import Problem
 from gateway.core.formatting import first_few, size
-from gateway.features.documents.route_overlap import are_disjoint
+from gateway.features.documents.checks.route_overlap import are_disjoint
 
 
 def optional_notes(spec: DocumentsSpec) -> Iterator[str]:

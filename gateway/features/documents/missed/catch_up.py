@@ -11,15 +11,15 @@ from typing import Final
 from gateway.core.errors import StorageError
 from gateway.disk.record import Position
 from gateway.features.documents.api import DocumentRequest, DocumentsDone
-from gateway.features.documents.commit_wait import wait_readable
+from gateway.features.documents.delivery.commit_wait import wait_readable
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.missed.transfer import save_ledger
 from gateway.features.documents.operations import DocumentOperationError, DocumentOperations
-from gateway.features.documents.queue import DocumentQueue
 from gateway.features.documents.records import id_text
-from gateway.features.documents.resending.decisions import Resent
 from gateway.features.documents.resending.gate import BATCH_MAX
 from gateway.features.documents.resending.reading import RecordFinder
-from gateway.features.documents.router import DocumentService
+from gateway.features.documents.storage.decisions import Resent
+from gateway.features.documents.storage.queue import DocumentQueue
 
 _QUEUE_SHARE: Final = 0.75  # of its `max`; the rest stays free, so that new documents are not missed instead
 

@@ -18,11 +18,11 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import StorageError
-from gateway.features.documents.queue import Delivery, DocumentQueue
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE, REFUSED, Relocation
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.sender import wait_committed
-from gateway.features.documents.store import DocumentStore
+from gateway.features.documents.storage.queue import Delivery, DocumentQueue
+from gateway.features.documents.storage.store import DocumentStore
 
 _log = logging.getLogger("gateway.documents")
 

@@ -9,11 +9,11 @@ import msgspec
 
 from gateway.core.errors import StorageError
 from gateway.disk.record import Position
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE
 from gateway.features.documents.resending.reading import RecordFinder, next_chunk
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.sender import wait_committed
-from gateway.features.documents.store import DocumentStore
+from gateway.features.documents.storage.store import DocumentStore
 
 
 async def save_ledger(store: DocumentStore) -> None:

@@ -21,7 +21,7 @@ from gateway.api.query import (
 )
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
-from gateway.config.time_parsing import parse_time_ns
+from gateway.config.keys.time_parsing import parse_time_ns
 from gateway.core.role import Role
 
 if TYPE_CHECKING:  # the command line imports this module

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.patients import Patient
+from gateway.core.documents.patients import Patient
 
 KEEP_NS: Final = 30 * 86_400 * 1_000_000_000  # history kept for late values and resent messages
 PER_DEVICE_MAX: Final = 1000

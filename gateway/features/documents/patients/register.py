@@ -11,9 +11,9 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.patients import PatientsSection
+from gateway.config.keys.patients import PatientsSection
 from gateway.core.clock import Clock
-from gateway.core.patients import Admission, AdmissionKind, Event, Patient
+from gateway.core.documents.patients import Admission, AdmissionKind, Event, Patient
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem

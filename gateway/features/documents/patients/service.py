@@ -11,12 +11,12 @@ from typing import Final
 import msgspec
 
 from gateway.api.request import ApiError
-from gateway.config.patients import PatientsSection
+from gateway.config.keys.patients import PatientsSection
 from gateway.core.clock import Clock
-from gateway.core.document import DocumentKind
+from gateway.core.documents.document import DocumentKind
+from gateway.core.documents.patients import AdmissionKind, Patient
 from gateway.core.errors import StorageError
 from gateway.core.formatting import rfc3339
-from gateway.core.patients import AdmissionKind, Patient
 from gateway.core.tasks import RunInThread
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem

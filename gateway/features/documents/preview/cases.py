@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.config.document_models import DocumentsSpec
-from gateway.config.edit_cases import EditCase
-from gateway.config.scalars import choice
-from gateway.core.document import BinaryKind, DocumentKind
-from gateway.core.document_editing import Content, EditableKind
+from gateway.config.mapfiles.edit_cases import EditCase
+from gateway.config.parsing.scalars import choice
+from gateway.core.documents.document import BinaryKind, DocumentKind
+from gateway.core.documents.document_editing import Content, EditableKind
 from gateway.core.errors import StorageError
 from gateway.core.formatting import first_few, format_count
 from gateway.core.poison import isolated

@@ -13,13 +13,13 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.core.document import DocumentKind
-from gateway.core.document_editing import Content
-from gateway.core.document_outline import OutlinedKind, OutlineNode, check_outline_size
+from gateway.core.documents.document import DocumentKind
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.document_outline import OutlinedKind, OutlineNode, check_outline_size
 from gateway.features.documents.api import FieldChange
 from gateway.features.documents.preview.xml_outline import is_xml, outline_xml
 from gateway.features.documents.readable import FIELD_CHARACTERS_MAX
-from gateway.pipeline.translate.json_document import KIND as JSON
+from gateway.pipeline.translate.documents.json_document import KIND as JSON
 
 Nodes: TypeAlias = Sequence[OutlineNode]
 _Pair: TypeAlias = tuple[OutlineNode | None, OutlineNode | None]

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Final
 
 from gateway.config.document_models import DocumentsSpec, SourceModel
-from gateway.config.scalars import choice, format_choices
-from gateway.core.document import ATTACHED_BYTES_MAX, DocumentKind, HeadedKind
-from gateway.core.document_editing import Content
+from gateway.config.parsing.scalars import choice, format_choices
+from gateway.core.documents.document import ATTACHED_BYTES_MAX, DocumentKind, HeadedKind
+from gateway.core.documents.document_editing import Content
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
 from gateway.features.documents.preview.outputs import Previewer

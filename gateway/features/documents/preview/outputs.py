@@ -11,9 +11,9 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from gateway.config.document_models import DocumentsSpec
-from gateway.core.document import Document, DocumentKind
-from gateway.core.document_editing import Content
-from gateway.core.document_paths import DocumentFilter
+from gateway.core.documents.document import Document, DocumentKind
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.document_paths import DocumentFilter
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
 from gateway.features.documents.api import EditPreview

@@ -1,4 +1,4 @@
-"""Lists the elements of an XML document as a tree. See `core/document_outline.py`."""
+"""Lists the elements of an XML document as a tree. See `core/documents/document_outline.py`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from xml.parsers import expat
 
 import msgspec
 
-from gateway.core.document_outline import OutlineNode, check_outline_size
+from gateway.core.documents.document_outline import OutlineNode, check_outline_size
 
 
 def is_xml(data: bytes) -> bool:

@@ -9,18 +9,18 @@ from typing import NamedTuple, cast
 
 from gateway.config.document_edits import EditStep
 from gateway.config.document_models import DocumentsSpec
-from gateway.core.document import Document, DocumentKind, IndexedKind
-from gateway.core.document_editing import Content, EditableKind, EscapingKind
-from gateway.core.document_envelope import envelope_of
+from gateway.core.documents.document import Document, DocumentKind, IndexedKind
+from gateway.core.documents.document_editing import Content, EditableKind, EscapingKind
+from gateway.core.documents.document_envelope import envelope_of
 from gateway.disk.record import Position
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.preview.outputs import Output, Previewer
 from gateway.features.documents.records import LANE, StoredDocument, exclusion_note, id_text
 from gateway.features.documents.repair.payloads import Correction, CorrectionResult
-from gateway.features.documents.resending.decisions import CORRECTED_FOR, CORRECTS
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.sender import wait_committed
-from gateway.features.documents.spool import Spool
+from gateway.features.documents.storage.decisions import CORRECTED_FOR, CORRECTS
+from gateway.features.documents.storage.spool import Spool
 from gateway.pipeline.edit.steps import InvalidEditError, compile_edit
 
 

@@ -12,13 +12,13 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from gateway.core.clinical_identity import PatientIdentity
-from gateway.core.document_subjects import Subject, SubjectType
+from gateway.core.documents.clinical_identity import PatientIdentity
+from gateway.core.documents.document_subjects import Subject, SubjectType
 from gateway.disk.record import Position
 from gateway.features.documents.records import StoredDocument
 from gateway.features.documents.repair.patient_search import PatientSearch
-from gateway.features.documents.repair.side_database import Gaps, SideDatabase
 from gateway.features.documents.repair.terms import fold, name_terms, number_terms
+from gateway.features.documents.storage.side_database import Gaps, SideDatabase
 
 FILE_NAME: Final = "search.db"
 VERSION: Final = 1

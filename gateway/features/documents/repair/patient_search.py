@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.clinical_identity import Identifier, Match, PatientIdentity
+from gateway.core.documents.clinical_identity import Identifier, Match, PatientIdentity
 from gateway.disk.record import Position
 from gateway.features.documents.repair.terms import fold, name_terms, phrase, spellings, term_range, words
 

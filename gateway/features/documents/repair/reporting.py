@@ -10,9 +10,9 @@ import msgspec
 
 from gateway.core.document_transport import ConfirmationFollows, DocumentDestination, OutgoingDocument
 from gateway.disk.record import Position
-from gateway.features.documents.queue import Delivery
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.sender import Send
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.sender import Send
+from gateway.features.documents.storage.queue import Delivery
 
 _UNFINISHED_MAX: Final = 1000  # more than can be in flight; an operator may remove a document at any time
 

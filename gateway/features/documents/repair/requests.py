@@ -11,18 +11,19 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.config.document_models import DocumentsSpec
-from gateway.config.scalars import choice
-from gateway.core.clinical_identity import PatientIdentity
-from gateway.core.document import DocumentKind
-from gateway.core.document_subjects import Subject
+from gateway.config.parsing.scalars import choice
+from gateway.core.documents.clinical_identity import PatientIdentity
+from gateway.core.documents.document import DocumentKind
+from gateway.core.documents.document_subjects import Subject
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.formatting import rfc3339
 from gateway.core.poison import isolated
 from gateway.disk.record import Position
 from gateway.features.documents.api import ContentForbiddenError
-from gateway.features.documents.commit_wait import wait_readable
+from gateway.features.documents.delivery.commit_wait import wait_readable
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.operations import DocumentOperationError
 from gateway.features.documents.operator_audit import DocumentAudit, DocumentAuditRecord
 from gateway.features.documents.records import LANE, StoredDocument, id_text, parse_id
@@ -34,12 +35,11 @@ from gateway.features.documents.repair.payloads import (
     ReceiverResponse,
     ReceiverResponses,
 )
-from gateway.features.documents.repair.side_database import Gaps, gaps_of
 from gateway.features.documents.requests import NO_PERMISSION, DocumentRequests, not_a_reader
-from gateway.features.documents.resending.decisions import CORRECTS
 from gateway.features.documents.resending.subjects import SubjectReader
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.search import DocumentQuery
+from gateway.features.documents.storage.decisions import CORRECTS
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.features.documents.storage.side_database import Gaps, gaps_of
 from gateway.features.documents.views import document_view
 
 _log = logging.getLogger("gateway.documents")

@@ -7,7 +7,7 @@ import unicodedata
 from collections.abc import Iterable
 from typing import Final
 
-from gateway.core.clinical_identity import Identifier
+from gateway.core.documents.clinical_identity import Identifier
 
 TERM_CHARACTERS_MAX: Final = 200
 _WORD: Final = re.compile(r"[^\s^=,;.\-/()]+")

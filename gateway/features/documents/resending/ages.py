@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from gateway.disk.record import Position
 from gateway.features.documents.records import StoredDocument, parse_id
-from gateway.features.documents.resending.decisions import ARRIVED_AFTER, CORRECTS
+from gateway.features.documents.storage.decisions import ARRIVED_AFTER, CORRECTS
 
 
 class Age(NamedTuple):

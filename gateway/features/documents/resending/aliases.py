@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final, NamedTuple
 
-from gateway.core.clinical_identity import Identifier, Match, PatientIdentity
-from gateway.core.document_subjects import Subject, SubjectType
+from gateway.core.documents.clinical_identity import Identifier, Match, PatientIdentity
+from gateway.core.documents.document_subjects import Subject, SubjectType
 
 
 class Owner(NamedTuple):

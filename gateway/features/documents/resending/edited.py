@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 from gateway.features.documents.records import StoredDocument
 from gateway.features.documents.resending.routing import ResendRules
-from gateway.features.documents.store import DocumentStore
+from gateway.features.documents.storage.store import DocumentStore
 from gateway.features.documents.translation import EDITED, Translation, translate_document
 from gateway.pipeline.edit.run import Part
 

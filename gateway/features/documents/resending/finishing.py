@@ -8,10 +8,10 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.core.errors import StorageError
-from gateway.features.documents.resending.decisions import Overrides
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.resending.gate import Gate, UnknownEditError
 from gateway.features.documents.resending.routing import ResendRules
-from gateway.features.documents.router import DocumentService
+from gateway.features.documents.storage.decisions import Overrides
 
 _log = logging.getLogger("gateway.documents")
 

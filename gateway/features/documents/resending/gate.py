@@ -12,20 +12,10 @@ from msgspec.structs import replace
 from gateway.core.errors import StorageFull
 from gateway.core.formatting import size
 from gateway.disk.record import Position
-from gateway.features.documents.capacity import has_capacity
-from gateway.features.documents.queue import Delivery
+from gateway.features.documents.delivery.router import INLINE_BYTES_MAX, DocumentService
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE, REFUSED, StoredDocument, excluded_by, id_text
 from gateway.features.documents.resending.ages import Age
-from gateway.features.documents.resending.decisions import (
-    CHECKED_TO,
-    CORRECTED_FOR,
-    HAD_LATER_VERSION,
-    NO_OVERRIDES,
-    NO_ROUTE,
-    Overrides,
-    Resent,
-    held_note,
-)
 from gateway.features.documents.resending.edited import EditedDocuments
 from gateway.features.documents.resending.plan import Candidate, Plan
 from gateway.features.documents.resending.reading import (
@@ -38,9 +28,19 @@ from gateway.features.documents.resending.reading import (
 from gateway.features.documents.resending.receiver import ReceiverHistory
 from gateway.features.documents.resending.routing import ResendRules
 from gateway.features.documents.resending.subjects import VersionReader
-from gateway.features.documents.resending.unfinished import UnfinishedReplay
-from gateway.features.documents.router import INLINE_BYTES_MAX, DocumentService
-from gateway.features.documents.sender import wait_committed
+from gateway.features.documents.storage.capacity import has_capacity
+from gateway.features.documents.storage.decisions import (
+    CHECKED_TO,
+    CORRECTED_FOR,
+    HAD_LATER_VERSION,
+    NO_OVERRIDES,
+    NO_ROUTE,
+    Overrides,
+    Resent,
+    held_note,
+)
+from gateway.features.documents.storage.queue import Delivery
+from gateway.features.documents.storage.unfinished import UnfinishedReplay
 from gateway.features.documents.translation import NO_MAP, Translation
 
 # Limit (Documents): Documents of one replay.

@@ -7,21 +7,21 @@ from collections.abc import Iterable
 from typing import Final
 
 from gateway.disk.record import Position
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.records import LANE, StoredDocument, id_text, parse_id
 from gateway.features.documents.resending.ages import age_by_clock
 from gateway.features.documents.resending.aliases import Aliases
-from gateway.features.documents.resending.decisions import (
+from gateway.features.documents.resending.reading import RecordFinder
+from gateway.features.documents.resending.receiver import ReceiverHistory
+from gateway.features.documents.resending.subjects import VersionReader
+from gateway.features.documents.resending.versions import LatestVersions
+from gateway.features.documents.storage.decisions import (
     ARRIVED_AFTER,
     CHECKED_TO,
     CORRECTS,
     SUPERSEDED_AT_IMPORT,
 )
-from gateway.features.documents.resending.reading import RecordFinder
-from gateway.features.documents.resending.receiver import ReceiverHistory
-from gateway.features.documents.resending.subjects import VersionReader
-from gateway.features.documents.resending.versions import LatestVersions
-from gateway.features.documents.router import DocumentService
-from gateway.features.documents.store import DocumentStore
+from gateway.features.documents.storage.store import DocumentStore
 
 
 def superseded_in(

@@ -7,22 +7,22 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.document_subjects import SubjectType
+from gateway.core.documents.document_subjects import SubjectType
 from gateway.disk.record import Position
 from gateway.features.documents.records import StoredDocument, id_text
 from gateway.features.documents.resending.ages import Age, age_of
 from gateway.features.documents.resending.aliases import Aliases
-from gateway.features.documents.resending.decisions import (
+from gateway.features.documents.resending.reading import Entry, entry_of, position_before
+from gateway.features.documents.resending.receiver import ReceiverHistory
+from gateway.features.documents.resending.subjects import VersionReader
+from gateway.features.documents.resending.versions import LatestVersions, ReusedNumbers, Version
+from gateway.features.documents.storage.decisions import (
     CORRECTS,
     LATER_ELSEWHERE,
     LATER_UNKNOWN,
     SUPERSEDED_AT_IMPORT,
     Overrides,
 )
-from gateway.features.documents.resending.reading import Entry, entry_of, position_before
-from gateway.features.documents.resending.receiver import ReceiverHistory
-from gateway.features.documents.resending.subjects import VersionReader
-from gateway.features.documents.resending.versions import LatestVersions, ReusedNumbers, Version
 from gateway.features.documents.translation import Translation
 
 

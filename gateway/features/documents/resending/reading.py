@@ -7,9 +7,9 @@ from itertools import islice
 from typing import Final, NamedTuple, TypeVar
 
 from gateway.disk.record import Position
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.records import StoredDocument
 from gateway.features.documents.resending.ages import Age, age_of
-from gateway.features.documents.router import DocumentService
 
 T = TypeVar("T")
 

@@ -6,13 +6,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import takewhile
 from typing import Final
 
-from gateway.core.document_subjects import SubjectType
+from gateway.core.documents.document_subjects import SubjectType
 from gateway.disk.record import Position
+from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.records import LANE, REFUSED, StoredDocument, parse_id
 from gateway.features.documents.resending.ages import age_of
-from gateway.features.documents.resending.decisions import CHECKED_TO, HAD_LATER_VERSION, HELD_BACK
 from gateway.features.documents.resending.versions import Version
-from gateway.features.documents.router import DocumentService
+from gateway.features.documents.storage.decisions import CHECKED_TO, HAD_LATER_VERSION, HELD_BACK
 
 
 class ReceiverHistory:

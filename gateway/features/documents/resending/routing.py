@@ -10,14 +10,14 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.config.document_models import DocumentsSpec
-from gateway.core.document import DocumentKind
+from gateway.core.documents.document import DocumentKind
 from gateway.core.errors import StorageError
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.records import StoredDocument, id_text
 from gateway.features.documents.route_edits import RouteEdits
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.routes import Route, Routes, routed_paths
-from gateway.features.documents.store import DocumentStore
+from gateway.features.documents.storage.store import DocumentStore
 from gateway.features.documents.translation import Translation
 
 _log = logging.getLogger("gateway.documents")

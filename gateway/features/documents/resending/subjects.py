@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache, partial
 from typing import Final
 
-from gateway.core.document import DOCUMENT_BYTES_MAX, AttachingKind, DocumentKind, HeadedKind
-from gateway.core.document_editing import Content
-from gateway.core.document_head import FieldSubjectKind, load_head
-from gateway.core.document_subjects import MergingKind, Subject, SubjectKind, SubjectType
+from gateway.core.documents.document import DOCUMENT_BYTES_MAX, AttachingKind, DocumentKind, HeadedKind
+from gateway.core.documents.document_editing import Content
+from gateway.core.documents.document_head import FieldSubjectKind, load_head
+from gateway.core.documents.document_subjects import MergingKind, Subject, SubjectKind, SubjectType
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
 from gateway.disk.record import Position
@@ -18,7 +18,7 @@ from gateway.features.documents.resending.ages import Age, age_of
 from gateway.features.documents.resending.aliases import Aliases
 from gateway.features.documents.resending.edited import EditedDocuments
 from gateway.features.documents.resending.versions import Version
-from gateway.features.documents.spool import Spool
+from gateway.features.documents.storage.spool import Spool
 from gateway.features.documents.translation import read_head
 
 

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from gateway.core.clinical_identity import Match, PatientIdentity
-from gateway.core.document_subjects import Subject, SubjectType
+from gateway.core.documents.clinical_identity import Match, PatientIdentity
+from gateway.core.documents.document_subjects import Subject, SubjectType
 from gateway.features.documents.resending.ages import Age
 from gateway.features.documents.resending.aliases import Aliases, Owner, may_be_same_visit
 

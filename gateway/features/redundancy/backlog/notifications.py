@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from gateway.core.pair_identity import SharedNotifications
+from gateway.core.pair.pair_identity import SharedNotifications
 from gateway.features.redundancy.partner import PartnerError
 from gateway.features.redundancy.ports import Pair, PairPart
 

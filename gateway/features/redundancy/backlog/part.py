@@ -11,9 +11,9 @@ import msgspec
 
 from gateway.cluster.embedded.shared_store import StoreUnavailableError
 from gateway.cluster.wire.commands import Put
-from gateway.core.duty import Duty, Output
 from gateway.core.errors import RemoteProtocolError
-from gateway.core.metrics import Family, Sample
+from gateway.core.health.metrics import Family, Sample
+from gateway.core.pair.duty import Duty, Output
 from gateway.core.service import ServiceHealth
 from gateway.features.redundancy.backlog.outbox import PairOutbox
 from gateway.features.redundancy.backlog.progress import OPEN_END, Progress

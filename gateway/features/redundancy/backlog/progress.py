@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from gateway.api.ports import Configuration, Ports
-from gateway.core.accounting import DropReason
+from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout, Priority
 from gateway.disk.record import Position
 from gateway.features.redundancy.backlog.marks import Mark, Period, TimedMark, append_thinned, period_of
@@ -15,9 +15,9 @@ from gateway.features.redundancy.backlog.outbox import PairOutbox
 from gateway.features.redundancy.backlog.readings import SCAN_WAIT_NS, Readings, layout_key
 from gateway.features.redundancy.backlog.report import Delivered, Reads, Report
 from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.virtual_plan import VirtualPlan
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.subscriptions import LANES
 

@@ -8,7 +8,7 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError
 from gateway.disk.record import Position
 from gateway.features.redundancy.backlog.marks import Mark, Period

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.batch import Cause
-from gateway.core.duty import Duty, Output, OutputGate
+from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.features.redundancy.backlog.marks import Period, period_of
 from gateway.features.redundancy.backlog.outbox import PairOutbox
 from gateway.features.redundancy.backlog.progress import Progress

@@ -14,21 +14,21 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.waiting import wait_or_set
+from gateway.aio.tasks.waiting import wait_or_set
 from gateway.cluster.commanding.executor import RETRY_S
 from gateway.cluster.embedded.shared_store import StoreUnavailableError
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import NS_PER_S
 from gateway.core.command import CommandResult, Outcome
-from gateway.core.duty import Duty, Output
+from gateway.core.pair.duty import Duty, Output
 from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.commands.receipts import Interruptions, Receipts, digest_of
 from gateway.features.redundancy.ports import NotActiveError, Pair
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.point_queue import WAITING_MAX
 from gateway.pipeline.flow.uplink import CommandMessage
-from gateway.pipeline.translate.command import ParsedCommand
-from gateway.pipeline.translate.command_group import ParsedGroup
+from gateway.pipeline.translate.commands.command import ParsedCommand
+from gateway.pipeline.translate.commands.command_group import ParsedGroup
 
 _log = logging.getLogger("gateway.redundancy")
 

@@ -13,7 +13,7 @@ from gateway.cluster.embedded.shared_store import StoreUnavailableError
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.bounded import Level
 from gateway.core.command import Arrival
-from gateway.core.duty import Output
+from gateway.core.pair.duty import Output
 from gateway.core.service import ServiceHealth
 from gateway.features.redundancy.commands.forced_ids import ForcedIds
 from gateway.features.redundancy.commands.messages import MessageTurns

@@ -10,11 +10,11 @@ from typing import Any
 
 import msgspec
 
-from gateway.config.bounded_read import read_regular
 from gateway.config.credentials import FOLDER, credential_name
+from gateway.config.editing.yaml_files import SUFFIXES, file_name_error
 from gateway.config.files import MAIN_FILE
-from gateway.config.sources import Sources
-from gateway.config.yaml_files import SUFFIXES, file_name_error
+from gateway.config.parsing.bounded_read import read_regular
+from gateway.config.parsing.sources import Sources
 from gateway.core.errors import StorageError
 from gateway.features.redundancy.configuration.local_keys import split
 

@@ -14,12 +14,12 @@ from typing import Final
 import msgspec
 
 from gateway.api.ports import Configuration
-from gateway.config.sources import Sources
+from gateway.config.parsing.sources import Sources
 from gateway.core.clock import NS_PER_S
-from gateway.core.components import Component, ComponentKind, ComponentState
-from gateway.core.duty import Duty
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import first_few
+from gateway.core.health.components import Component, ComponentKind, ComponentState
+from gateway.core.pair.duty import Duty
 from gateway.core.service import ServiceHealth
 from gateway.features.redundancy.configuration.bundle import Bundle, read_bundle
 from gateway.features.redundancy.configuration.messages import Offer, Report, Verdict

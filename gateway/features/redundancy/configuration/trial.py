@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from gateway.api.management.configuration_files import ConfigurationFiles
+from gateway.api.management.editor.configuration_files import ConfigurationFiles
 from gateway.api.management.parts import management
 from gateway.api.ports import Configuration, Ports
 from gateway.change.transaction import ReloadRejectedError
 from gateway.config.credentials import is_credential_name
+from gateway.config.editing.yaml_files import file_name_error
 from gateway.config.files import MAIN_FILE
-from gateway.config.yaml_files import file_name_error
 from gateway.core.errors import GatewayError
 from gateway.features.redundancy.configuration.bundle import Bundle, section_digests
 from gateway.features.redundancy.configuration.local_keys import split, with_local_keys

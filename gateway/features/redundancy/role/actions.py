@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.duty import Duty
 from gateway.core.errors import GatewayError
+from gateway.core.pair.duty import Duty
 from gateway.features.redundancy.ports import Pair
 from gateway.features.redundancy.role.runner import CLOSE_S, DRAIN_S, PREPARE_S, RoleRunner
 from gateway.features.redundancy.role.state import Phase

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from gateway.config.site import Site
-from gateway.core.components import JOURNAL_NAME, ComponentKind, ComponentState
+from gateway.core.health.components import JOURNAL_NAME, ComponentKind, ComponentState
 from gateway.features.redundancy.role.fitness import DEVICE, DISK, UPLINK, Fitness, Resource
 from gateway.pipeline.status.model import HealthReport
 

@@ -10,14 +10,14 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.deadline_timer import DeadlineTimer
-from gateway.aio.waiting import wait_or_set
+from gateway.aio.tasks.deadline_timer import DeadlineTimer
+from gateway.aio.tasks.waiting import wait_or_set
 from gateway.cluster.embedded.shared_store import TIMEOUT_S, SharedStore, StoreUnavailableError
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.duty import Duty, OutputGate
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import first_few
+from gateway.core.pair.duty import Duty, OutputGate
 from gateway.features.redundancy.cadence import until_tick
 from gateway.features.redundancy.config import PairSpec
 from gateway.features.redundancy.partner import Partner

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.duty import Duty
+from gateway.core.pair.duty import Duty
 from gateway.features.redundancy.config import PairSpec
 
 USABLE_SHARE: Final = 0.9  # of a lease; the rest allows for clock drift and for writes in transit

@@ -9,10 +9,10 @@ from functools import partial
 from typing import Final
 
 from gateway.api.ports import Devices
-from gateway.config.features import features
-from gateway.core.duty import Duty
+from gateway.config.plugins.features import features
+from gateway.core.pair.duty import Duty
+from gateway.core.pair.shared_state import Follower, SharedTable
 from gateway.core.service import ServiceHealth
-from gateway.core.shared_state import Follower, SharedTable
 from gateway.features.redundancy.ports import NotActiveError, Pair, PairPart
 from gateway.features.redundancy.sharing.replicator import FAILURES, Replicator
 from gateway.features.redundancy.sharing.stored_tags import StoredTags

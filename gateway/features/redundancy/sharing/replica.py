@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.core.shared_state import Absence, Entries, Replacement
+from gateway.core.pair.shared_state import Absence, Entries, Replacement
 
 # Limit (Cluster): Deleted users, deleted dashboards or alarm actions that a pair remembers, of each kind.
 # Beyond: The oldest no longer reach a gateway that has missed them.

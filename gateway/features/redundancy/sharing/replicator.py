@@ -10,10 +10,10 @@ from typing import Final
 import msgspec
 
 from gateway.aio.environment import current_environment
-from gateway.aio.waiting import wait_at_most
+from gateway.aio.tasks.waiting import wait_at_most
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.errors import GatewayError
-from gateway.core.shared_state import SharedTable
+from gateway.core.pair.shared_state import SharedTable
 from gateway.features.redundancy.partner import PartnerUnreachableError
 from gateway.features.redundancy.ports import Pair
 from gateway.features.redundancy.sharing.replica import Record, Replica, digest_of
@@ -103,7 +103,7 @@ class Replicator:
             self._error = str(error)
 
     async def confirm(self, keys: Collection[str]) -> str:
-        """As `gateway.core.shared_state.Confirm`."""
+        """As `gateway.core.pair.shared_state.Confirm`."""
         try:
             await self._reconcile(written=frozenset(keys))
             if self._pair.role.is_forced:

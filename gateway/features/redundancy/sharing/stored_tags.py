@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from gateway.api.ports import Devices, Ports
-from gateway.core.shared_state import Absence, Entries, Replacement
+from gateway.core.pair.shared_state import Absence, Entries, Replacement
 
 
 class StoredTags:

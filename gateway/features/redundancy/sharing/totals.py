@@ -9,13 +9,13 @@ import msgspec
 
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX, Put
 from gateway.core.clock import NS_PER_S
-from gateway.core.duty import Duty
 from gateway.core.errors import GatewayError
+from gateway.core.pair.duty import Duty
 from gateway.features.redundancy.ports import Pair
 from gateway.features.redundancy.state_file import StateFile
-from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.shared_totals import Total
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.shared_totals import Total
 
 CHECKPOINT_NS: Final = 10 * NS_PER_S
 _KEY: Final = b"state/1/totals"

@@ -10,8 +10,8 @@ import msgspec
 
 from gateway.api.ports import Ports
 from gateway.api.users.store import User, UserStore
+from gateway.core.pair.shared_state import Absence, Entries, Replacement
 from gateway.core.role import Role
-from gateway.core.shared_state import Absence, Entries, Replacement
 
 
 class SharedUsers:
@@ -32,9 +32,9 @@ class SharedUsers:
 
     async def merge_entries(self, changes: Mapping[str, Replacement]) -> Collection[str]:
         """Replace users, and revoke the tokens that a removed or demoted user has created here."""
+        from gateway.api.management.auth.token_revocation import revoke_feature_tokens
+        from gateway.api.management.auth.tokens import Tokens
         from gateway.api.management.parts import management
-        from gateway.api.management.token_revocation import revoke_feature_tokens
-        from gateway.api.management.tokens import Tokens
 
         ports, audit = self._ports, management(self._ports).audit
         users = {name: (_decode(old), _decode(new)) for name, (old, new) in changes.items()}

@@ -8,13 +8,13 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.config.served_tables import served_table, served_version
+from gateway.config.resolve.served_tables import served_table, served_version
 from gateway.config.site import Site
-from gateway.core.address_moves import Comparison, EarlierTable, Move, remedy
+from gateway.core.changes.address_moves import Comparison, EarlierTable, Move, remedy
+from gateway.core.changes.served_table import ServedTable
 from gateway.core.errors import ConfigError, StorageError
 from gateway.core.formatting import first_few
 from gateway.core.probation import Probation
-from gateway.core.served_table import ServedTable
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
 from gateway.pipeline.delivery.served.event_routes import EventRoutes

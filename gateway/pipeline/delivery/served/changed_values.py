@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from gateway.core.change_plan import Change, Consequence, Impact
-from gateway.core.served_table import ServedTable
-from gateway.pipeline.plan.served_facts import TAG, NamedAddresses
-from gateway.pipeline.plan.unit_flow import UnitFlow
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.changes.served_table import ServedTable
+from gateway.pipeline.plan.changes.served_facts import TAG, NamedAddresses
+from gateway.pipeline.plan.changes.unit_flow import UnitFlow
 
 _VALUES: Final = (
     "Values and commands at these addresses of the server {} change their unit or type.",

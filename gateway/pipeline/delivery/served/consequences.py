@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from gateway.core.address_moves import Comparison, EarlierTable, remedy
-from gateway.core.change_plan import Change, Consequence, Impact
-from gateway.core.served_table import ServedTable
+from gateway.core.changes.address_moves import Comparison, EarlierTable, remedy
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.changes.served_table import ServedTable
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.served.addresses import ServedAddresses
 from gateway.pipeline.delivery.served.event_routes import EventRoutes
-from gateway.pipeline.plan.served_facts import TAG, NamedAddresses
+from gateway.pipeline.plan.changes.served_facts import TAG, NamedAddresses
 from gateway.pipeline.plan.subscriptions import SERVER_PREFIX
 
 

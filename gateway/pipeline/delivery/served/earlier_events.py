@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.threads import Worker
+from gateway.aio.tasks.threads import Worker
 from gateway.config.site import Site
 from gateway.core.formatting import format_count
 from gateway.disk.filesystem import FileSystem

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from gateway.core.address_moves import EarlierTable
-from gateway.core.outline import Succession
+from gateway.core.changes.address_moves import EarlierTable
+from gateway.core.changes.outline import Succession
+from gateway.core.changes.served_table import EventSource, Row
 from gateway.core.point import Point, ValueType
-from gateway.core.served_table import EventSource, Row
 from gateway.pipeline.flow.addressed_layout import AddressedLayout
 from gateway.pipeline.translate.stored_units import is_unit_changed
 

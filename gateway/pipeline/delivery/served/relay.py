@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final, Protocol
 
-from gateway.core.accounting import DropReason, RecordCounts
 from gateway.core.batch import Batch
+from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.pipeline.delivery.served.event_routes import EventRoutes, SourceId
 from gateway.pipeline.delivery.served.set_aside import Origin, Record, SetAsideEvents
-from gateway.pipeline.flow.batch_rows import columns_of
 from gateway.pipeline.flow.outbox_entry import Entry
-from gateway.pipeline.flow.report import slice_batch
+from gateway.pipeline.flow.reporting.batch_rows import columns_of
+from gateway.pipeline.flow.reporting.report import slice_batch
 
 
 class Origins(Protocol):

@@ -11,10 +11,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.aio.threads import Worker
-from gateway.core.accounting import DropReason, RecordCounts
+from gateway.aio.tasks.threads import Worker
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
+from gateway.core.health.accounting import DropReason, RecordCounts
 from gateway.core.point import Layout
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem

@@ -9,9 +9,9 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from gateway.core.address_moves import EarlierTable
+from gateway.core.changes.address_moves import EarlierTable
+from gateway.core.changes.served_table import ServedTable
 from gateway.core.errors import StorageError
-from gateway.core.served_table import ServedTable
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.record import Position
 

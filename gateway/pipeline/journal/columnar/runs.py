@@ -15,8 +15,8 @@ from itertools import pairwise
 from operator import mul, sub
 from typing import Final
 
+from gateway.core.aggregates.wide_sum import LARGE
 from gateway.core.quality import Quality, is_good, of_value
-from gateway.core.wide_sum import LARGE
 from gateway.pipeline.journal.buckets import LONG_AGO_NS, STEP_NS
 from gateway.pipeline.journal.columnar.slab import Column, Records, Slab, is_ascending
 from gateway.pipeline.journal.span_grid import HOUR_NS

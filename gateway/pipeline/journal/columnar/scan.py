@@ -24,6 +24,7 @@ from gateway.pipeline.journal.buckets import Track
 from gateway.pipeline.journal.columnar.file_format import SlabEntry, StoredGap
 from gateway.pipeline.journal.columnar.file_reader import ColumnarReader, DamagedRecordError
 from gateway.pipeline.journal.columnar.overlaps import interleaved_names
+from gateway.pipeline.journal.columnar.point_selection import PointSelection, SelectedColumns
 from gateway.pipeline.journal.columnar.runs import find_breaks
 from gateway.pipeline.journal.columnar.selection import (
     SelectedSlab,
@@ -35,7 +36,6 @@ from gateway.pipeline.journal.columnar.selection import (
 from gateway.pipeline.journal.columnar.slab import Slab
 from gateway.pipeline.journal.columnar.window import Window
 from gateway.pipeline.journal.parts import Part
-from gateway.pipeline.journal.point_selection import PointSelection, SelectedColumns
 from gateway.pipeline.journal.span_grid import Spans
 
 WINDOW_SAMPLES: Final = 100_000  # about this many samples are sorted into recording order at a time

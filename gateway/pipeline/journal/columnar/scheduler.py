@@ -26,7 +26,7 @@ from gateway.pipeline.journal.columnar.policy import Candidate, Choice, HistoryL
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.jobs import Jobs
-from gateway.pipeline.journal.lane_trimming import LaneTrimming
+from gateway.pipeline.journal.lanes.lane_trimming import LaneTrimming
 from gateway.pipeline.journal.retention import AGGREGATES_SHARE_MAX, RetentionStats
 from gateway.pipeline.journal.segment_index import Stage
 from gateway.pipeline.journal.segment_totals import DeliveredSegments

@@ -9,7 +9,7 @@ import msgspec
 from gateway.disk.record import Damage, Position
 from gateway.pipeline.journal.columnar.file_format import SlabEntry, StoredGap
 from gateway.pipeline.journal.columnar.file_reader import ColumnarReader, DamagedRecordError, slabs_of
-from gateway.pipeline.journal.point_selection import PointSelection, SelectedColumns
+from gateway.pipeline.journal.columnar.point_selection import PointSelection, SelectedColumns
 
 
 class SelectedSlab(msgspec.Struct, frozen=True):

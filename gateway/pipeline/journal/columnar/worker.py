@@ -33,7 +33,7 @@ class _Outcome(msgspec.Struct):
 
 def compact_in_child(task: CompactionTask, is_cancelled: Callable[[], bool]) -> list[Damage]:
     """Like `compact` on the real file system. Blocks until the child has ended."""
-    from gateway.aio.children import python_command  # the child needs no asyncio
+    from gateway.aio.host.children import python_command  # the child needs no asyncio
 
     command = python_command("-m", __name__, str(os.getpid()), niceness=_NICENESS)
     with subprocess.Popen(  # noqa: S603 - this interpreter

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.config.editing.short_forms import Settings, long_form, merged, override_for
-from gateway.config.virtual import INHERITED_VIRTUAL_KEYS
+from gateway.config.tags.virtual import INHERITED_VIRTUAL_KEYS
 
 
 def with_defaults_of(source: Settings, target: Settings, tag: Settings) -> Settings:

@@ -12,7 +12,7 @@ from gateway.config.editing.document import Path
 from gateway.config.editing.operations import Operation
 from gateway.config.editing.short_forms import Settings, merged
 from gateway.config.model import UID
-from gateway.config.scalars import clip
+from gateway.config.parsing.scalars import clip
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.site_tags import TagTables
 from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, cell_at

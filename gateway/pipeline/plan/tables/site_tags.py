@@ -11,13 +11,13 @@ from gateway.config.editing.inherited import template_tags
 from gateway.config.editing.operations import Operation, apply_operations
 from gateway.config.editing.short_forms import Settings, merged, override_for
 from gateway.config.editing.workspace import Workspace
-from gateway.config.identities import device_takes_uid
-from gateway.config.maps import Maps, load_map
+from gateway.config.mapfiles.maps import Maps, load_map
 from gateway.config.model import UID
-from gateway.config.tree import Mapping, Scalar, merge_nodes, to_python
-from gateway.config.virtual import VIRTUAL_KEYS
-from gateway.pipeline.plan.spreadsheet import Cell
+from gateway.config.parsing.tree import Mapping, Scalar, merge_nodes, to_python
+from gateway.config.resolve.identities import device_takes_uid
+from gateway.config.tags.virtual import VIRTUAL_KEYS
 from gateway.pipeline.plan.tables import tag_cells
+from gateway.pipeline.plan.tables.spreadsheet import Cell
 from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG
 
 FIRST_COLUMNS: Final = ("at", "type", "unit", "description")

@@ -6,11 +6,11 @@ import re
 from typing import Any, Final
 
 from gateway.config.editing.style import format_inline, format_scalar
-from gateway.config.reader import read_text
-from gateway.config.scalars import ScalarError, clip, resolve
-from gateway.config.tree import to_python
-from gateway.pipeline.plan.spreadsheet import Cell, text_cell
+from gateway.config.parsing.reader import read_text
+from gateway.config.parsing.scalars import ScalarError, clip, resolve
+from gateway.config.parsing.tree import to_python
 from gateway.pipeline.plan.tables.marked_cells import NO_RESULT
+from gateway.pipeline.plan.tables.spreadsheet import Cell, text_cell
 
 UNCALCULATED: Final = (
     "found a formula without a result, expected a value: recalculate and save the file in a spreadsheet"

@@ -10,9 +10,9 @@ from gateway.config.editing.operations import Operation
 from gateway.config.editing.short_forms import Settings, merged, updated
 from gateway.config.editing.style import format_inline
 from gateway.config.model import UID
-from gateway.config.repeat import NUMBER
-from gateway.config.scalars import clip, did_you_mean
-from gateway.config.virtual import VIRTUAL_KEYS
+from gateway.config.parsing.scalars import clip, did_you_mean
+from gateway.config.tags.repeat import NUMBER
+from gateway.config.tags.virtual import VIRTUAL_KEYS
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.copied_defaults import with_defaults_of

@@ -13,8 +13,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.children import python_command
-from gateway.config.reader import FILE_BYTES_MAX
+from gateway.aio.host.children import python_command
+from gateway.config.parsing.reader import FILE_BYTES_MAX
 from gateway.core.errors import ConfigError
 
 _ZIP: Final = b"PK\x03\x04"

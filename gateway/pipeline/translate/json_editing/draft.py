@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
-from gateway.core.document_editing import Content, PendingWrite
+from gateway.core.documents.document_editing import Content, PendingWrite
 from gateway.pipeline.translate.json_editing.paths import (
     ALL,
     NEW,

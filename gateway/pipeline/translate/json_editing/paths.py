@@ -7,7 +7,7 @@ from collections.abc import Collection
 from itertools import islice
 from typing import Final, NamedTuple, TypeVar
 
-from gateway.core.document_editing import PathUse
+from gateway.core.documents.document_editing import PathUse
 
 T = TypeVar("T")
 ALL: Final = -2  # `[*]`

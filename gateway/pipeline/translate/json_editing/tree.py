@@ -8,9 +8,9 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.document import ATTACHED_BYTES_MAX
-from gateway.core.document_editing import Content
-from gateway.core.large_json import count_values
+from gateway.core.documents.document import ATTACHED_BYTES_MAX
+from gateway.core.documents.document_editing import Content
+from gateway.core.encoding.large_json import count_values
 from gateway.pipeline.translate.json_editing import paths
 
 NULL: Final = b"null"

@@ -13,7 +13,7 @@ from gateway.cluster.storage.applications.directory import PREFIXES, Directory
 from gateway.cluster.storage.applications.issuer import TokenIssuer
 from gateway.cluster.storage.applications.signing import SigningKeys
 from tests.cluster.storage.applications.store_engine import NotifyingEngine
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 class Member:

@@ -13,8 +13,8 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.members import STABLE_ELECTION, Members
 from tests.cluster.storage.storage_process import Metadata, Storage
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(300)]
 

@@ -21,7 +21,7 @@ from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageSe
 from gateway.cluster.storage.server import RpcServer
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
-from tests.timeouts import within
+from tests.support.timeouts import within
 
 TIMEOUT_S = 60
 

@@ -5,7 +5,7 @@ import pytest
 
 from gateway.cluster.storage.applications.directory import Directory
 from gateway.cluster.storage.applications.signing import PREFIX, PublishedKey
-from gateway.core.jwt import base64url
+from gateway.core.encoding.jwt import base64url
 
 KEY, VALUE = PREFIX + b"own", msgspec.json.encode(PublishedKey(base64url(bytes(32)), 1000))
 

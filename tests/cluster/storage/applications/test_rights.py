@@ -13,7 +13,7 @@ from gateway.cluster.storage.applications.rights import (
     Rights,
     normalise_rights,
 )
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 NAMES = st.text("ab/*", max_size=8)
 

@@ -15,7 +15,7 @@ from google.protobuf.duration_pb2 import Duration
 from gateway.cluster.storage.applications.quotas import Quotas
 from gateway.cluster.storage.generated import error_pb2 as errors
 from gateway.cluster.storage.generated import storage_service_pb2 as m
-from gateway.cluster.storage.indexer import Indexer
+from gateway.cluster.storage.search.indexer import Indexer
 from tests.cluster.storage.applications.application_rig import in_loop, site
 from tests.cluster.storage.serving import expect_error
 

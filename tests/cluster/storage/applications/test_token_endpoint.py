@@ -12,13 +12,13 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.api.certificates import AUTHORITY
-from gateway.api.server_tls import ServerTls
+from gateway.api.web.server_tls import ServerTls
 from gateway.cluster.storage.http.server import HttpServer
 from gateway.cluster.storage.http.token_endpoint import KEYS_PATH, TOKEN_PATH, TokenEndpoint
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 PEER = Path(__file__).with_name("peer")
 GRANT = {"grant_type": "client_credentials"}

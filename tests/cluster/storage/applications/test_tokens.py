@@ -18,10 +18,10 @@ from hypothesis import strategies as st
 
 from gateway.cluster.storage.applications.signing import PublishedKey, key_set
 from gateway.cluster.storage.applications.tokens import Claims, InvalidTokenError, sign
-from gateway.core.jwt import base64url
+from gateway.core.encoding.jwt import base64url
 from tests.cluster.storage.applications.application_rig import CLAIMS, KEY, NOW_S, verify_token
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 FOREIGN_KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
 PEER = Path(__file__).with_name("peer")

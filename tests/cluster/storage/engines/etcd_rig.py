@@ -14,7 +14,7 @@ from gateway.cluster.storage.engines.etcd_client import EtcdClient, Method
 from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
 from gateway.cluster.storage.generated import etcd_pb2 as m
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 _names = (f"plant-{number}" for number in itertools.count())
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from gateway.cluster.storage.engines.nats_engine import NatsEngine
 from tests.cluster.storage.engines.nats_servers import NatsServers
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 _names = (f"plant-{number}" for number in itertools.count())
 

@@ -10,9 +10,9 @@ from typing import Any, Final, Self
 
 from gateway.api.management.wire import NatsSettings
 from gateway.features.demo.ports import free_port
-from tests.certificates import Authority
-from tests.peers import require
-from tests.timeouts import Deadline, scaled_timeout
+from tests.support.certificates import Authority
+from tests.support.peers import require
+from tests.support.timeouts import Deadline, scaled_timeout
 
 HOST: Final = "127.0.0.1"
 

@@ -15,9 +15,9 @@ from gateway.api.management.wire import S3Settings
 from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.core.errors import GatewayError
 from gateway.features.demo.ports import free_port
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 HOST: Final = "127.0.0.1"
 PORTS: Final = (

@@ -18,8 +18,8 @@ from gateway.cluster.wire.frames import KeyValue
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.workload import Workload
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import Background, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(300)]
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from gateway.cluster.guards import guard_key, guard_of_prefix
+from gateway.cluster.state.guards import guard_key, guard_of_prefix
 from gateway.cluster.storage.copy import FIRST, LAST
 from gateway.cluster.storage.engine import LeaseNotFoundError, SessionEndedError, WriteIdentity
 from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
@@ -20,7 +20,7 @@ from gateway.core.errors import GatewayError
 from tests.cluster.storage import service_checks
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 Make = Callable[..., Any]

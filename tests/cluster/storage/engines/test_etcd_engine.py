@@ -17,12 +17,12 @@ from gateway.cluster.storage.generated import etcd_pb2 as m
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Revoke, Transaction
 from gateway.core.errors import GatewayError
-from tests.certificates import Authority
 from tests.cluster.members import Members
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.etcd_rig import _names, add_users, open_engine
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
+from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.interop
 

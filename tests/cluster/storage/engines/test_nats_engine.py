@@ -17,13 +17,13 @@ from gateway.cluster.storage.engines.nats_link import NatsLink
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.wire.commands import Grant, Put, Transaction
 from gateway.core.errors import GatewayError
-from tests.certificates import Authority
 from tests.cluster.members import Members
 from tests.cluster.storage.engines.nats_rig import _names, open_engine
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
 from tests.drivers.opcua.broken_cable import proxy_to
+from tests.support.certificates import Authority
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 

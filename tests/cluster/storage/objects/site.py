@@ -23,15 +23,15 @@ from gateway.cluster.storage.generated.object_service_pb2 import (
 )
 from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
-from gateway.cluster.storage.indexer import Indexer
 from gateway.cluster.storage.objects.members import MemberRecord
 from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
-from gateway.cluster.storage.query_service import QueryService
+from gateway.cluster.storage.rpc.query_service import QueryService
+from gateway.cluster.storage.rpc.storage_service import StorageService
+from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.server import RpcServer
-from gateway.cluster.storage.storage_service import StorageService
 from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 class MovedClock(SystemClock):

@@ -31,7 +31,7 @@ from tests.cluster.storage.objects.object_rig import (
 )
 from tests.cluster.storage.objects.site import Member, chunks_of, until
 from tests.cluster.storage.serving import expect_error
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 def test_object_round_trips(tmp_path: Path) -> None:

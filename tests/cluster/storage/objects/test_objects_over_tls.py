@@ -16,8 +16,8 @@ from gateway.cluster.storage.generated.object_service_pb2 import CommitRequest, 
 from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.kills
 

@@ -16,7 +16,7 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.object_rig import new_identity, with_quota
 from tests.cluster.storage.serving import expect_error
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 Code = grpc.StatusCode
 

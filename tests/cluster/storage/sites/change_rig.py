@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from gateway.cluster.storage.sites.changes.changes import Changes
 from tests.cluster.storage.sites.plant import Plant
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 TWO = ("north", "south")
 

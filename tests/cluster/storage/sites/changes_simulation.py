@@ -11,20 +11,20 @@ import random
 from functools import cache, partial
 from unittest import mock
 
-from gateway.cluster.evicted_copies import NEEDLESS, WANTED
-from gateway.cluster.guards import guard_of_prefix
 from gateway.cluster.origin_markers import WriterOrigin
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.evicted_copies import NEEDLESS, WANTED
+from gateway.cluster.state.guards import guard_of_prefix
+from gateway.cluster.state.store import Store
 from gateway.cluster.storage.sites.changes import retirement
 from gateway.cluster.storage.sites.changes.changes import Changes
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import Sending
-from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.plant import Plant
 from tests.cluster.storage.sites.recording import Recorder, now_s
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 DAY_NS = 86_400 * 10**9
 SITES = ("north", "south", "west")

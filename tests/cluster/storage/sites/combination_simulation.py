@@ -15,15 +15,15 @@ from types import SimpleNamespace
 from typing import Any, Final
 from unittest import mock
 
-from gateway.cluster.guards import guard_key
+from gateway.cluster.settings.sites import SitesSection
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.store import Store
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
 from gateway.cluster.storage.sites.changes import retirement
-from gateway.cluster.storage.sites.config import SitesSection
 from gateway.cluster.storage.sites.parts import AgentPorts, build_parts
 from gateway.cluster.storage.sites.ports import Part
-from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.cache.site_caches import checked_cache
@@ -48,7 +48,7 @@ from tests.cluster.storage.sites.invariants import (
 from tests.cluster.storage.sites.plant import Plant, PlantSite
 from tests.cluster.storage.sites.recording import Recorder, management_request, now_s
 from tests.cluster.storage.sites.restore_command import restore_with_command
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 DAY_NS: Final = 86_400 * 10**9
 FAILOVER_S: Final = 40.0  # enough for an automatic failover

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any, Final, NamedTuple
 
-from gateway.cluster.storage.sites.config import SitesSection
+from gateway.cluster.settings.sites import SitesSection
 
 SITES: Final = ("north", "south", "west")  # north leads, and has the keys of a site-only rule
 WITNESS: Final = "east"

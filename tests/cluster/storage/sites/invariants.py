@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.settings.sites import SiteRule
 
 
 class Result(enum.Enum):

@@ -10,8 +10,8 @@ import itertools
 import random
 
 from gateway.cluster.wire.commands import Put
-from tests.cluster.storage.sites.policy_sites import make_plant
-from tests.virtual_time import run
+from tests.cluster.storage.sites.policies.policy_sites import make_plant
+from tests.support.virtual_time import run
 
 SITES = ["north", "south", "west"]
 KEYS = (b"a/press/count", b"a/press/state")

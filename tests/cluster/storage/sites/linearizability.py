@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 class Porcupine:

@@ -1,6 +1,6 @@
 """Seeded in-memory sites, with links that delay, drop or cut messages and stores that lose responses.
 
-    from tests.virtual_time import run
+    from tests.support.virtual_time import run
 
     async def main():
         async with Plant(seed, make_parts) as plant:

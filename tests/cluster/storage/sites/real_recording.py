@@ -20,7 +20,7 @@ from gateway.terminal.control_client import call
 from tests.cluster.storage.sites import invariants
 from tests.cluster.storage.sites.invariants import History, Result, Stored, Transition, Write, matching_rule
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
-from tests.timeouts import Deadline, scaled_timeout
+from tests.support.timeouts import Deadline, scaled_timeout
 
 ATTEMPT_S: Final = 3.0  # for one read, which is retried
 _OBJECT: Final = b"object of "

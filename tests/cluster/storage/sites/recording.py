@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, Details
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.wire.changes import Change
 from gateway.cluster.wire.commands import Delete, Outcome, Put, Transaction
 from gateway.cluster.wire.files import FileReference

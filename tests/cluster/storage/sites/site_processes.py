@@ -10,12 +10,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Self
 
-from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.sites.lines import site_name
 from gateway.features.demo.ports import free_port
-from tests.certificates import Authority
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
+from tests.support.certificates import Authority
 from tests.system.waiting import LOOPBACK
 
 

@@ -8,14 +8,14 @@ import json
 
 import msgspec
 
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.entries import DETAILS, Details, Manifest, object_line
 from gateway.cluster.storage.sites.changes.changes import Changes
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.wire.commands import Put, Transaction
 from gateway.cluster.wire.files import FileReference
 from tests.cluster.storage.sites.contents import Contents
 from tests.cluster.storage.sites.plant import Plant
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 TWO = ("north", "south")
 

@@ -10,7 +10,7 @@ from gateway.cluster.storage.sites.agent_store import NotAgentError
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.sites.plant import SiteClock
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def test_another_member_takes_over_as_agent() -> None:

@@ -6,8 +6,8 @@ import itertools
 
 import pytest
 
-from gateway.cluster.storage.sites.config import MERGES as NAMED_MERGES
-from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.settings.sites import MERGES as NAMED_MERGES
+from gateway.cluster.settings.sites import SiteRule
 from tests.cluster.storage.sites.combination_simulation import CombinationSimulation, play, try_seed
 from tests.cluster.storage.sites.combinations import (
     MERGES,

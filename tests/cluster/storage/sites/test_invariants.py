@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.wire.commands import Delete
 from tests.cluster.storage.sites.combination_simulation import CombinationSimulation, make_agent_parts, play
 from tests.cluster.storage.sites.combinations import Combination, Event, Kind, make_sites_section

@@ -37,8 +37,8 @@ from tests.cluster.storage.sites.linearizability import Porcupine
 from tests.cluster.storage.sites.load import APPLICATION, REGISTER
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
 from tests.cluster.storage.sites.wan_link import WanLink
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT, Background, until
-from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(1200)]
 NUMBERS = {"north": 1, "south": 2, "west": 3}

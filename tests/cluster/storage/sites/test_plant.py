@@ -11,7 +11,7 @@ import pytest
 
 from gateway.cluster.storage.sites.ports import SiteRequest, SiteUnreachableError
 from tests.cluster.storage.sites.plant import Plant
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 class Sum(msgspec.Struct, frozen=True, array_like=True):

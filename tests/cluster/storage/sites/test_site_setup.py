@@ -17,10 +17,10 @@ from gateway.aio.tls import TlsFiles, client_context
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site, is_unchanged_on_disk
 from gateway.pipeline.plan.kinds import kinds
-from tests.client.simulate.simulator import gateway
 from tests.cluster.storage.sites.site_processes import RealSites
+from tests.kit.simulate.simulator import gateway
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import LOOPBACK, until
-from tests.timeouts import scaled_timeout
 
 MANUAL = Path(__file__).parents[4] / "docs" / "sites.md"
 BASE = """\

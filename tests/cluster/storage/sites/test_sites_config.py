@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cluster.storage.sites.changes import recorder, send_schedule
-from gateway.cluster.storage.sites.config import GATHER_NS, TOGETHER_NS, OtherSite, SiteRule, SitesSection
+from gateway.cluster.settings.sites import GATHER_NS, TOGETHER_NS, OtherSite, SiteRule, SitesSection
+from gateway.cluster.storage.sites.changes import recorder
+from gateway.cluster.storage.sites.changes.sending import send_schedule
 from gateway.cluster.storage.sites.plan import describe_sites
 from gateway.config.load import check
 from tests.config.kinds import kinds

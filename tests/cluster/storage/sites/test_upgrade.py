@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.client.simulate.simulator import gateway
 from tests.cluster.storage.sites import invariants
 from tests.cluster.storage.sites.invariants import Result, Secret
 from tests.cluster.storage.sites.real_recording import RealRecorder, dead_lettered_at
 from tests.cluster.storage.sites.site_processes import RealSites
-from tests.release import release_prefix, unpack_release
+from tests.kit.simulate.simulator import gateway
+from tests.support.release import release_prefix, unpack_release
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(900)]

@@ -15,11 +15,11 @@ from gateway.cli.importing import render_files, validate_files
 from gateway.core import quality as q
 from gateway.core.errors import ConfigError, LinkError
 from gateway.features.demo.ports import free_port
-from tests.declared_limits import reaches
 from tests.drivers import browse_rig
 from tests.drivers.bacnet.tools.tools_rig import air_handler, listening, served
 from tests.drivers.bacnet.wire import interop_rig
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 LINK = {"driver": "bacnet", "listen": "127.0.0.1:0"}
 TAGS = {

@@ -11,7 +11,7 @@ from xlsxwriter import Workbook
 from drivers.bacnet.tools.ede import ROWS_MAX, read_ede
 from gateway.cli.importing import render_files, validate_files
 from gateway.core.errors import ConfigError
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 HEADING = (
     "# keyname;device obj.-instance;object-name;object-type;object-instance;description;"

@@ -19,8 +19,8 @@ from gateway.core.errors import ConfigError
 from gateway.features.demo.ports import free_port
 from tests.drivers import browse_rig
 from tests.drivers.bacnet.tools.tools_rig import air_handler, served
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 LINK = {"driver": "bacnet", "listen": "127.0.0.1:0"}
 

@@ -18,8 +18,8 @@ from drivers.bacnet.wire.read_plan import ReadPlan
 from drivers.bacnet.wire.services import IAm, PropertyError, Reference, SubscribeCov
 from drivers.bacnet.wire.values import INSTANCE_MAX, BitString, ObjectId
 from gateway.aio.clock import SystemClock
-from tests.peers import require
-from tests.timeouts import Deadline, scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import Deadline, scaled_timeout
 
 SETPOINT = Reference(ObjectId(ObjectType.ANALOG_VALUE, 1))
 

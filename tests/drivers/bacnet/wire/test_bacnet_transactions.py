@@ -13,7 +13,7 @@ from drivers.bacnet.wire.names import AbortReason, Service
 from drivers.bacnet.wire.registration import Registration
 from drivers.bacnet.wire.transactions import INVOKE_IDS, RESPONSE_BYTES_MAX, Transactions
 from gateway.core.errors import LinkError
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 S = 10**9
 DEVICE = Address("127.0.0.1")

@@ -14,9 +14,9 @@ from drivers.bacnet.wire.frames import Address, decode_frame, encode_frame
 from drivers.bacnet.wire.names import ErrorCode, Property, name_of, number_of
 from drivers.bacnet.wire.read_plan import ReadPlan
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from tests.declared_limits import reaches
 from tests.parsers.entry import feed, seeds_of
 from tests.parsers.targets.bacnet import ENTRIES
+from tests.support.declared_limits import reaches
 
 PEER = ("127.0.0.1", 47808)
 octets = st.integers(0, 255)

@@ -8,7 +8,7 @@ from drivers.bacnet.wire.frames import Address
 from gateway.features.demo.ports import free_port
 from tests.drivers.bacnet.wire.interop_rig import client, device, exercise, routed_site
 from tests.drivers.dicom.namespace import run_in_namespace
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 

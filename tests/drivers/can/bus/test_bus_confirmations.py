@@ -20,7 +20,7 @@ from drivers.can.wire.frame import Frame
 from gateway.core.command import Outcome
 from tests.drivers.can.driver_rig import LoopClock, send_within
 from tests.drivers.can.rig import Received, command, make, until
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 class Interface:

@@ -17,8 +17,8 @@ from drivers.can.bus.adapter_readers import parse_line
 from drivers.can.bus.library import LibraryBus, open_library_bus
 from drivers.can.wire.frame import BIT_RATE_SWITCH, EXTENDED, FD, REMOTE, Frame
 from gateway.core.errors import LinkError
-from tests.descriptors import open_descriptors
 from tests.drivers.can.rig import until
+from tests.support.descriptors import open_descriptors
 
 Scenario = Callable[[LibraryBus, list[Frame]], Awaitable[None]]
 

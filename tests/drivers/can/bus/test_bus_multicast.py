@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 NAMESPACE = "ip link set lo up multicast on && ip route add 224.0.0.0/4 dev lo && exec "
 PROGRAM = """

@@ -12,10 +12,10 @@ from drivers.can.transmitting import WAITING_MAX, Transmitter
 from drivers.can.wire.frame import Frame
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameLog
-from tests.declared_limits import reaches
 from tests.drivers.can.driver_rig import LoopClock, send_within
 from tests.drivers.can.scripted_protocol import ScriptedProtocol
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 
 class Queue:

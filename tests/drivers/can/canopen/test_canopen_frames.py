@@ -12,7 +12,7 @@ from drivers.can.canopen.emergencies import FAULTS_MAX
 from drivers.can.canopen.simulated_node import simulated_drive
 from tests.drivers.can.canopen_network import Network, good_values
 from tests.drivers.can.wireshark import dissect
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 DEVICE = """
 devices:

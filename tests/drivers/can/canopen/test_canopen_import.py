@@ -9,7 +9,7 @@ import pytest
 from drivers.can.canopen.simulated_node import TARGET_VELOCITY, simulated_drive
 from drivers.can.tools.import_eds import read_eds
 from gateway.config.draft import map_text
-from gateway.config.maps import load_map
+from gateway.config.mapfiles.maps import load_map
 from gateway.core.errors import ConfigError
 from gateway.pipeline.maps.device_cases import compile_test_map, run_cases, untested_tags
 from tests.drivers.can.canopen_data_sheet import data_sheet_of

@@ -11,7 +11,7 @@ from drivers.can.j1939.address import parse
 from drivers.can.j1939.keys import J1939DeviceKeys
 from drivers.can.wire.frame import EXTENDED
 from gateway.core.alarms import AlarmPriority
-from gateway.core.late_inhibition import INHIBITION
+from gateway.core.pair.late_inhibition import INHIBITION
 from tests.drivers.can.j1939_bench import MS, Bench, S, command
 
 LINK = "links: {bus: {driver: can, channel: can0}}"

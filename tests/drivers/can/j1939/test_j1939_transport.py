@@ -14,7 +14,7 @@ from drivers.can.wire.j1939.identifier import EXTENDED_DATA, GLOBAL, TRANSPORT_D
 from drivers.can.wire.j1939.receiving import LONG_MESSAGE_BYTES_MAX, Message
 from drivers.can.wire.j1939.sending import NotSent, Sent
 from drivers.can.wire.j1939.transport import Transport
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 MS = 1_000_000
 SOFTWARE = 0xFEDA

@@ -11,7 +11,7 @@ from drivers.can.database.load import load_databases
 from drivers.can.signals.decoding import NOT_SELECTED, compile_decoder
 from drivers.can.signals.encoding import compose
 from gateway.core.quality import BAD
-from tests.seeds import sample
+from tests.support.seeds import sample
 
 SHARED = Path(__file__).parents[5] / "shared" / "can" / "dbc"
 FILES = sorted(path for path in SHARED.glob("*/*.*") if path.suffix in {".dbc", ".kcd", ".sym", ".arxml"})

@@ -18,7 +18,7 @@ from gateway.cli.main import cli
 from gateway.core.errors import GatewayError
 from tests.drivers.can.driver_rig import FRAMES, written
 from tests.drivers.can.rig import until
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 VIRTUAL = ("--interface", "virtual")
 

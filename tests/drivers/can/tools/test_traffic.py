@@ -12,7 +12,7 @@ from drivers.can.tools.sniff import tab_separated_lines
 from drivers.can.tools.traffic import ROWS_MAX, Traffic
 from drivers.can.tools.traffic_table import CHANGE_SHOWN_NS, TrafficTable
 from drivers.can.wire.frame import ERROR, EXTENDED
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 LOGS = Path(__file__).parents[5] / "shared" / "can" / "logs"
 MS = 1_000_000

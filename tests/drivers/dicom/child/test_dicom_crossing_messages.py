@@ -23,7 +23,7 @@ from drivers.dicom.child.sending import Sending
 from drivers.dicom.child.waiting import WaitingAE, WaitingUpperLayer
 from drivers.dicom.wire.terms import COMMITMENT, VERIFICATION
 from tests.drivers.dicom.peers import images
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 TIMEOUT_S = scaled_timeout(10)

@@ -15,7 +15,7 @@ from pynetdicom.sop_class import CTImageStorage
 from drivers.dicom.child import progress
 from drivers.dicom.child.sending import Sending
 from tests.drivers.dicom.peers import enlarge, images
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 SIZE = 40_000_000

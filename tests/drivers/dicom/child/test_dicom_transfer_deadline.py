@@ -15,7 +15,7 @@ from pynetdicom import AE, _config, evt
 
 from drivers.dicom.child import fetching, waiting
 from drivers.dicom.child.sending import Sending
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 def send(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Any:

@@ -11,7 +11,7 @@ from pydicom.filereader import dcmread
 
 from drivers.dicom.documents import EXPLICIT, KIND
 from gateway.config.document_edits import EditStep
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 from gateway.pipeline.edit.steps import compile_edit
 
 FILES = Path(pydicom.data.__file__).with_name("test_files")

@@ -6,7 +6,7 @@ import pytest
 
 from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import edited
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 

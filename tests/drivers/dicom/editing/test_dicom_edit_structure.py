@@ -15,9 +15,8 @@ from pydicom.dataset import Dataset
 from drivers.dicom.editing import elements
 from drivers.dicom.wire import parser, streams
 from drivers.dicom.wire.parser import DEFLATED, IMPLICIT
-from gateway.core.document_editing import Content
+from gateway.core.documents.document_editing import Content
 from gateway.core.errors import StorageError
-from tests.declared_limits import reaches
 from tests.drivers.dicom.editing.edit_rig import (
     CHARSET_FILES,
     FILES,
@@ -29,7 +28,8 @@ from tests.drivers.dicom.editing.edit_rig import (
     sample,
     sequence,
 )
-from tests.peers import require
+from tests.support.declared_limits import reaches
+from tests.support.peers import require
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 ID, IDS, COMMENTS = 0x00100020, 0x00101002, 0x00104000

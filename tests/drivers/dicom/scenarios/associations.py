@@ -10,7 +10,6 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.certificates import Authority
 from tests.drivers.dicom.peers import (
     ARCHIVE,
     PORT,
@@ -22,9 +21,10 @@ from tests.drivers.dicom.peers import (
     run,
     site,
 )
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 STATEMENT = ROOT / "drivers/dicom/conformance.md"
 

@@ -11,7 +11,6 @@ from typing import Any
 from pydicom.dataset import Dataset
 from pydicom.filereader import dcmread, read_file_meta_info
 
-from tests.client.simulate.simulator import gateway as command
 from tests.drivers.dicom.peers import (
     ARCHIVE,
     PORT,
@@ -22,9 +21,10 @@ from tests.drivers.dicom.peers import (
     send,
     site,
 )
+from tests.kit.simulate.simulator import gateway as command
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 
 def request_for(files: Iterable[Path], transaction: str) -> Dataset:

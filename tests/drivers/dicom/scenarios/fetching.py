@@ -26,9 +26,9 @@ from tests.drivers.dicom.peers import (
     start_orthanc,
 )  # fmt: skip
 from tests.drivers.dicom.scenarios.worklist import Site, order
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 FETCH = [sys.executable, "-m", "gateway.cli.main", "dicom", "fetch", f"127.0.0.1:{ARCHIVE}", "ARCHIVE"]
 

@@ -27,9 +27,9 @@ from tests.drivers.dicom.peers import (
 )
 from tests.drivers.dicom.scenarios.commitment import without_an_archive_nothing_is_committed
 from tests.drivers.dicom.scenarios.storage import write_study_images
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
 
 
 def search_and_fetch(folder: Path) -> None:

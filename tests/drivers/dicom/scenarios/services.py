@@ -20,11 +20,11 @@ from pydicom.dataset import Dataset, FileMetaDataset
 from pydicom.filereader import dcmread
 from pydicom.uid import ExplicitVRLittleEndian
 
-from tests.certificates import Authority
 from tests.drivers.dicom.peers import ARCHIVE, PORT, documents, images, instance_uid, run
 from tests.drivers.dicom.scenarios.worklist import Site, order
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 BOTH, SERVER, CALLER = {"server", "caller"}, {"server"}, {"caller"}
 SERVICES = {  # service → peer → the gateway's roles

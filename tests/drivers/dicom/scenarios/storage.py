@@ -14,7 +14,6 @@ from pydicom.filereader import dcmread, read_file_meta_info
 
 from drivers.fhir.server.queries import read_query
 from drivers.fhir.server.store import ResourceStore
-from tests.certificates import Authority
 from tests.drivers.dicom.peers import (
     ARCHIVE,
     PORT,
@@ -33,6 +32,7 @@ from tests.drivers.dicom.peers import (
     site,
     uid_and_syntax,
 )
+from tests.support.certificates import Authority
 from tests.system.process import Gateway
 from tests.system.waiting import until
 

@@ -10,11 +10,11 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from tests.certificates import Authority
 from tests.drivers.dicom.peers import ARCHIVE, PORT, Archive, documents, echo, images, instance_uid, run
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
-from tests.timeouts import scaled_timeout
 
 ORDERS = 2575
 PEER = Path(__file__).parents[1] / "peer"

@@ -16,8 +16,8 @@ from drivers.dicom.child import fetching, waiting
 from drivers.dicom.tools.peer import Peer
 from drivers.dicom.wire.terms import STUDY_ROOT_FIND
 from gateway.config.values import HostPort
-from tests.declared_limits import reaches
-from tests.misbehaving_server import endless, serving
+from tests.support.declared_limits import reaches
+from tests.support.misbehaving_server import endless, serving
 
 
 def associate(port: int, timeout_s: float) -> Any:

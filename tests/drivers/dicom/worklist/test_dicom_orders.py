@@ -8,7 +8,7 @@ from drivers.dicom.worklist.attributes import KNOWN, START, START_TIME, STUDY
 from drivers.dicom.worklist.match import is_entry_match, is_match
 from drivers.dicom.worklist.orders import EntryReader, merge_steps
 from drivers.hl7.documents import KIND
-from gateway.core.orders import OrderControl
+from gateway.core.documents.orders import OrderControl
 from tests.drivers.dicom.scenarios.worklist import order
 from tests.system.waiting import ROOT
 

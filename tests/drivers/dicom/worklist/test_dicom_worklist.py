@@ -10,7 +10,7 @@ import pytest
 
 from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import worklist
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 

@@ -8,8 +8,8 @@ import pytest
 
 from drivers.dicom.worklist.attributes import START_TIME, STATE, STEP, STUDY
 from drivers.dicom.worklist.messages import PARTS_MAX
-from tests.declared_limits import reaches
 from tests.drivers.dicom.worklist.department import APPLIED, NO_EFFECT, message, pid, procedure, segment
+from tests.support.declared_limits import reaches
 
 HEAD = procedure("NW", "P1", "F1", "HEAD")
 

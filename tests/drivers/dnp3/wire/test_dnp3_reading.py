@@ -7,8 +7,8 @@ from drivers.dnp3.wire.event_buffer import Choice, EventBuffer, Events
 from drivers.dnp3.wire.objects import all_points
 from drivers.dnp3.wire.reading import ReadResponseBuilder
 from drivers.dnp3.wire.terms import Indications
-from tests.declared_limits import reaches
 from tests.drivers.dnp3.plant import Plant, point_event
+from tests.support.declared_limits import reaches
 
 ALL = [Choice(frozenset({1, 2, 3}))]
 

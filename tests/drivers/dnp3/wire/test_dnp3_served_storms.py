@@ -11,8 +11,8 @@ from pathlib import Path
 
 from drivers.dnp3.wire import requests
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
-from tests.seeds import seeds
-from tests.virtual_time import run
+from tests.support.seeds import seeds
+from tests.support.virtual_time import run
 
 SEEDS = 8
 TURNS = 30

@@ -11,7 +11,7 @@ from drivers.dnp3.wire.events import Event, ResponseComplete
 from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.terms import Operation, Status
 from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 EXPOSED = """\
 expose:

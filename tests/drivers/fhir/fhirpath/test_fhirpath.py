@@ -19,9 +19,9 @@ from drivers.fhir.fhirpath.expressions import compile_invariant
 from drivers.fhir.fhirpath.functions import FUNCTIONS
 from drivers.fhir.fhirpath.quantity import Quantity
 from drivers.fhir.fhirpath.temporal import Temporal
-from tests.declared_limits import reaches
 from tests.drivers.fhir.fhirpath.paths import compile_path
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 DEFINITIONS = Definitions()
 PATIENT = {

@@ -12,8 +12,8 @@ import pytest
 from drivers.fhir.definitions.definitions import CORE, Definitions
 from drivers.fhir.fhirpath import context, limits
 from drivers.fhir.validation.validator import Validator
-from tests.declared_limits import reaches
 from tests.drivers.fhir.validation.custom_profiles import URL, profile
+from tests.support.declared_limits import reaches
 
 PATIENT = {"resourceType": "Patient", "name": [{"given": [f"n{number}" for number in range(1000)]}]}
 

@@ -16,9 +16,9 @@ from drivers.fhir.definitions.structure import Element
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.expressions import compile_invariant
 from tests.drivers.fhir.fhirpath.paths import compile_path
-from tests.peers import require
-from tests.seeds import sample
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.seeds import sample
+from tests.support.timeouts import scaled_timeout
 
 EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
 DEFINITIONS = Definitions()

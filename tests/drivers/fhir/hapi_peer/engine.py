@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from tests.drivers.fhir.unpacked import unpack
 from tests.drivers.fhir.verdict_cases import US_CORE
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 HERE = Path(__file__).parent
 

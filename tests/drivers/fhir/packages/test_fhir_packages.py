@@ -21,9 +21,9 @@ from drivers.fhir.definitions.value_sets import ValueSets
 from drivers.fhir.packages import files
 from drivers.fhir.packages.errors import UnreadablePackageError
 from drivers.fhir.packages.reading import load_definitions, read_package
-from tests.declared_limits import reaches
 from tests.drivers.fhir.unpacked import unpack
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.timeouts import scaled_timeout
 
 US_CORE = Path(__file__).parents[5] / "shared/medical/fhir/packages/hl7.fhir.us.core-3.1.0.tgz"
 PROFILE = {

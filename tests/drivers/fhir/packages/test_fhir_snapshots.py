@@ -14,7 +14,7 @@ from drivers.fhir.definitions.reduction import reduce_structure
 from drivers.fhir.packages.errors import UnreadablePackageError
 from drivers.fhir.packages.files import read_definition_files
 from drivers.fhir.packages.snapshots import SnapshotMaker
-from tests.peers import require
+from tests.support.peers import require
 
 US_CORE = Path(__file__).parents[5] / "shared/medical/fhir/packages/hl7.fhir.us.core-3.1.0.tgz"
 KNOWN = {

@@ -13,7 +13,6 @@ import pytest
 from drivers.fhir.rest.responses import RetryLaterError
 from gateway.aio.http.client_session import ClientSession
 from gateway.core.errors import LinkError, RemoteProtocolError
-from tests.dead_port import dead_port
 from tests.drivers.fhir.rest.fhir_servers import (
     CUT,
     ReceivedRequest,
@@ -26,7 +25,8 @@ from tests.drivers.fhir.rest.fhir_servers import (
     serving,
     url_decode,
 )
-from tests.timeouts import within
+from tests.support.dead_port import dead_port
+from tests.support.timeouts import within
 
 
 def test_resources_arrive_unchanged_over_one_connection() -> None:

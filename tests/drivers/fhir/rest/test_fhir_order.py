@@ -11,9 +11,9 @@ from drivers.fhir.rest.order_keys import LinkedNumbers, targets_of
 from drivers.fhir.updates.instructions import with_encoded_instructions
 from gateway.core.document_transport import HoldQueue
 from gateway.core.errors import LinkError
-from gateway.features.documents.ordering import BLOCKED_MAX
-from tests.declared_limits import reaches
+from gateway.features.documents.delivery.ordering import BLOCKED_MAX
 from tests.features.documents.sending_rig import sending
+from tests.support.declared_limits import reaches
 
 
 def transaction(*patients: str) -> bytes:
@@ -92,7 +92,7 @@ def test_a_failed_transaction_is_retried_before_its_successors(error: Exception,
     send(["a1", "a2", "a3"], work, delay_s=delay_s)
 
 
-@reaches("gateway.features.documents.ordering.BLOCKED_MAX")
+@reaches("gateway.features.documents.delivery.ordering.BLOCKED_MAX")
 def test_the_number_of_waiting_transactions_is_bounded() -> None:
     texts = [f"a{number}" for number in range(BLOCKED_MAX + 10)]
 

@@ -18,7 +18,6 @@ from joserfc.jwk import ECKey, KeySet, OctKey, RSAKey
 from drivers.fhir.rest.jwt import InvalidTokenError, TokenVerifier, public_jwk, read_private_key, sign
 from gateway.aio.tls import TlsFiles, server_context
 from gateway.core.errors import LinkError
-from tests.certificates import Authority
 from tests.drivers.fhir.rest.fhir_servers import (
     BASE,
     ReceivedRequest,
@@ -29,6 +28,7 @@ from tests.drivers.fhir.rest.fhir_servers import (
     serving,
 )
 from tests.drivers.fhir.rest.keys import pem
+from tests.support.certificates import Authority
 
 NOW_S = 1_770_000_000
 CLAIMS = {"iss": "https://login.example", "aud": "https://gw.example/fhir", "sub": "emr", "exp": NOW_S + 300}

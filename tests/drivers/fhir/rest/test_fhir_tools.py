@@ -18,7 +18,6 @@ from gateway.config.values import HostPort
 from gateway.core.document_transport import RejectionStoringDestination
 from gateway.core.errors import GatewayError, LinkError
 from gateway.features.demo.ports import free_port
-from tests.dead_port import dead_port
 from tests.drivers.fhir.rest.fhir_servers import (
     BASE,
     FhirServerDouble,
@@ -31,6 +30,7 @@ from tests.drivers.fhir.rest.fhir_servers import (
     serving,
 )
 from tests.drivers.fhir.rest.keys import pem
+from tests.support.dead_port import dead_port
 
 CAPABLE = {
     "resourceType": "CapabilityStatement", "fhirVersion": "4.0.1",

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from drivers.fhir.tools.simulation import SimulatedServer
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def test_patient_matched_by_conditional_create_is_not_evicted() -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from drivers.fhir.results.identity import observed_value
-from gateway.config.documents import load_document_map
+from gateway.config.mapfiles.documents import load_document_map
 from tests.drivers.fhir.results.result_messages import (
     FRIDAY,
     LEGACY,

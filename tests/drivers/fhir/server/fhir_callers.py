@@ -18,8 +18,8 @@ from drivers.fhir.config import FhirSource
 from drivers.fhir.server.source import FhirServer
 from gateway.aio.tls import verifying_context
 from gateway.core.errors import StorageError
-from tests.certificates import Authority
-from tests.timeouts import scaled_timeout
+from tests.support.certificates import Authority
+from tests.support.timeouts import scaled_timeout
 
 ISSUER = "https://login.example"
 AUDIENCE = "https://gw.example/fhir"

@@ -14,9 +14,9 @@ from drivers.fhir.server.access import KEYS_RELOAD_INTERVAL_NS, AccessControl, C
 from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFiles, server_context
 from gateway.core.errors import LinkError
-from tests.certificates import Authority
 from tests.drivers.fhir.rest.fhir_servers import ReceivedRequest, StubResponse, serving
 from tests.drivers.fhir.server.fhir_callers import AUDIENCE, KEY, token
+from tests.support.certificates import Authority
 
 NEW = ECKey.generate_key("P-384", {"kid": "k2"})
 

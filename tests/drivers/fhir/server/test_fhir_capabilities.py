@@ -12,7 +12,7 @@ import pytest
 from drivers.fhir.server.capabilities import capability_statement
 from drivers.fhir.server.queries import read_query
 from tests.drivers.fhir.server.fhir_callers import Site, serving
-from tests.peers import require
+from tests.support.peers import require
 
 VALUES = {
     "token": "x",

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from tests.drivers.fhir.server.fhir_callers import serving, token
-from tests.peers import require
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 from tests.system.lossy_proxy import LossyProxy
 from tests.system.waiting import Background
-from tests.timeouts import scaled_timeout
 
 FHIRPY = """
 import asyncio, json, ssl, sys

@@ -13,7 +13,7 @@ from drivers.fhir.definitions.resource import write_json
 from drivers.fhir.server.queries import InvalidSearchError, read_query
 from drivers.fhir.server.search_parameters import PARAMETERS
 from drivers.fhir.server.store import ResourceStore
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 PATIENTS = [
     {"id": "a", "name": [{"family": "Müller", "given": ["Jörg"]}], "birthDate": "1980-05-01",

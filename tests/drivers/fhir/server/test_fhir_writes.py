@@ -14,7 +14,7 @@ from drivers.fhir.server.queries import read_query
 from drivers.fhir.server.store import ResourceStore, StoredResource
 from drivers.fhir.server.writes import Creation, ResourceWrites
 from gateway.aio.clock import SystemClock
-from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tls import verifying_context
 from gateway.core.errors import StorageError, StorageFull
 from tests.drivers.fhir.server.fhir_callers import Intake, Site, serving, token, until

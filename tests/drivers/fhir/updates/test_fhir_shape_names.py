@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from gateway.config.documents import load_document_map
+from gateway.config.mapfiles.documents import load_document_map
 from tests.drivers.fhir.validation.map_rig import MAPS
 
 

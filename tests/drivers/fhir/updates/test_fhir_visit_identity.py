@@ -7,9 +7,9 @@ import pytest
 from drivers.fhir.definitions.resource import write_json
 from drivers.fhir.rest.order_keys import targets_of
 from drivers.fhir.updates import visit_data
-from tests.declared_limits import reaches
 from tests.drivers.fhir.server.stored_resources import search_resources, store_documents
 from tests.drivers.fhir.updates.identity_messages import MORNING, NOON, History, message, order, pv1, result
+from tests.support.declared_limits import reaches
 from tests.system.hospital.server import RequestError
 
 B = "B^^^HOSP"

@@ -13,7 +13,7 @@ from drivers.fhir.server.client_connection import ClientConnection
 from drivers.fhir.server.http_session import Request, Response
 from drivers.fhir.tools.simulation import SimulatedServer
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Listener
+from gateway.aio.server.listener import Listener
 from tests.drivers.fhir.rest.fhir_servers import destination, outgoing
 from tests.drivers.fhir.server.stored_resources import search_resources, store_documents
 from tests.drivers.fhir.validation.map_rig import bundle

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from drivers.fhir.validation import validate
-from gateway.config.documents import load_document_map
-from gateway.core.document import Document
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import Document
 from gateway.pipeline.plan.documents import document_translator
-from gateway.pipeline.translate.document import DocumentTranslator
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from gateway.pipeline.translate.documents.document import DocumentTranslator
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 ROOT = Path(__file__).parents[4]
 MAPS = ROOT / "translation_maps" / "documents"

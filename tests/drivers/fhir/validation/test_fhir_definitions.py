@@ -14,7 +14,7 @@ import pytest
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import UnreadableResourceError, read_json, write_json
 from drivers.fhir.definitions.standard import read_standard, standard_urls
-from tests.peers import require
+from tests.support.peers import require
 
 OFFICIAL = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "definitions"
 SCRIPT = Path(__file__).parents[4] / "script" / "fhir-definitions"

@@ -15,8 +15,8 @@ import pytest
 from drivers.fhir.validation import validate
 from drivers.fhir.validation.examination import FAULTS_MAX, REPEATED_MAX
 from drivers.fhir.validation.files import standard_validator
-from tests.declared_limits import reaches
 from tests.drivers.fhir.validation.valid_samples import GOOD
+from tests.support.declared_limits import reaches
 
 PATIENT = b'{"resourceType":"Patient",'
 

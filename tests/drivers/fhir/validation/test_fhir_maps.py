@@ -16,9 +16,9 @@ import pytest
 
 from drivers.hl7.documents import KIND
 from drivers.hl7.wire.batches import split
-from gateway.config.documents import load_document_map
-from gateway.core.document import BinaryKind, Document
-from gateway.core.patients import Patient
+from gateway.config.mapfiles.documents import load_document_map
+from gateway.core.documents.document import BinaryKind, Document
+from gateway.core.documents.patients import Patient
 from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import as_bytes, document_translator
 from tests.drivers.fhir.validation.map_rig import (
@@ -31,8 +31,8 @@ from tests.drivers.fhir.validation.map_rig import (
     resources,
     translator,
 )
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 SHARED = ROOT.parent / "shared" / "medical" / "hl7"
 SAMPLES = SHARED / "v2-to-fhir" / "samples"

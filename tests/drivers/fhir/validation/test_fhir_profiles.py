@@ -15,7 +15,7 @@ from drivers.fhir.packages.reading import load_definitions
 from drivers.fhir.validation import validate
 from drivers.fhir.validation.locations import format_path
 from drivers.fhir.validation.validator import Validator
-from gateway.cli.validate import validate_command
+from gateway.cli.planning.validate import validate_command
 from tests.drivers.fhir.hapi_peer import slices, us_core
 from tests.drivers.fhir.validation.custom_profiles import URL, part, profile, sliced_elements
 

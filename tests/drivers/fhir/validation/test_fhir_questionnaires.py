@@ -17,7 +17,7 @@ from drivers.fhir.validation.locations import format_path
 from drivers.fhir.validation.questionnaires import enabling
 from drivers.fhir.validation.questionnaires.lookup import VALUE_SET_RULES_MAX
 from drivers.fhir.validation.validator import Validator
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 URL = "http://example.org/Questionnaire/intake"
 SDC = "http://hl7.org/fhir/uv/sdc/StructureDefinition/sdc-questionnaire-"

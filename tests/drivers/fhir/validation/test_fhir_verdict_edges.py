@@ -9,9 +9,9 @@ from drivers.fhir.packages.reading import read_package
 from drivers.fhir.rest.outgoing_validation import _summary
 from drivers.fhir.validation.examination import WARNINGS_MAX
 from drivers.fhir.validation.files import validate
-from tests.declared_limits import reaches
 from tests.drivers.fhir.validation.custom_profiles import part, profile
 from tests.drivers.fhir.validation.findings_rig import narrative, outcome
+from tests.support.declared_limits import reaches
 
 CORE = "http://hl7.org/fhir/StructureDefinition/"
 PATIENT = {"resourceType": "Patient"}

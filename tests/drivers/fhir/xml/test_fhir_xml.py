@@ -19,8 +19,8 @@ from drivers.fhir.definitions.resource import UnreadableResourceError, read_json
 from drivers.fhir.xml.lines import find_lines
 from drivers.fhir.xml.reading import read_xml
 from drivers.fhir.xml.writing import UnwritableResourceError, write_xml
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
 DEFINITIONS = Definitions()

@@ -15,16 +15,16 @@ from drivers.hl7.tools.probe import probe_receiver
 from drivers.hl7.tools.simulation import VITAL_SIGNS, receive, send_vital_signs, vital_signs
 from drivers.hl7.validation import validate
 from drivers.hl7.wire.header import read_header
-from gateway.client.audit_files import audit_lines
 from gateway.config.values import HostPort
 from gateway.core.errors import GatewayError
 from gateway.features.demo.ports import free_port
+from gateway.kit.audit_files import audit_lines
 from gateway.terminal.document_audit import TerminalDocumentAudit
 from tests.aio.memory import until
-from tests.dead_port import dead_port
 from tests.drivers.hl7.input_rig import Intake
 from tests.drivers.hl7.receivers import Caller, message, receiving
-from tests.virtual_time import run_with_real_waits
+from tests.support.dead_port import dead_port
+from tests.support.virtual_time import run_with_real_waits
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 

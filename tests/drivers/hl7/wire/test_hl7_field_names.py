@@ -8,7 +8,7 @@ import pytest
 
 from drivers.hl7.wire.definitions import FIELD_TYPES
 from drivers.hl7.wire.field_names import FIELDS, SEGMENTS
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 

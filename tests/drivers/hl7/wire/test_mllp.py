@@ -8,7 +8,7 @@ import pytest
 
 from drivers.hl7.wire.mllp import LAST_BYTE_NS, NOISE_BYTES_MAX, STALL_NS, MllpSession
 from gateway.core.errors import RemoteProtocolError
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 ONE = b"MSH|^~\\&|A|B|C|D|20260101||ADT^A01|1|P|2.5\rPID|||4711\r"
 TWO = ONE.replace(b"|1|P", b"|2|P")

@@ -24,7 +24,7 @@ from drivers.iec104.wire.events import (
 from drivers.iec104.wire.session import Role, Session, State
 from drivers.iec104.wire.settings import Acknowledgement, Settings
 from drivers.iec104.wire.terms import OBJECTS_MAX
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 MS: Final = 1_000_000
 EVENTS: Final = 120  # per run

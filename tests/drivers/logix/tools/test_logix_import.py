@@ -10,8 +10,8 @@ from drivers.logix.tools import import_tags
 from drivers.logix.tools.import_tags import read_csv, read_l5x
 from gateway.core.errors import ConfigError
 from tests.cli.command_rig import run
-from tests.declared_limits import reaches
 from tests.drivers.logix.tools.studio_exports import CSV, L5X
+from tests.support.declared_limits import reaches
 
 
 def rows(draft):

@@ -18,9 +18,9 @@ from drivers.logix.wire.paths import parse_tag
 from gateway.config.load import load
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
-from tests.declared_limits import reaches
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 MOTOR = {
     "Run": "BOOL",

@@ -25,8 +25,8 @@ from gateway.cli.importing import render_files, validate_files
 from gateway.cli.main import cli
 from gateway.config.draft import Draft, flow
 from gateway.config.load import load
-from gateway.config.reader import read as read_yaml
-from gateway.config.tree import FilePosition, to_python
+from gateway.config.parsing.reader import read as read_yaml
+from gateway.config.parsing.tree import FilePosition, to_python
 from gateway.config.values import is_name
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds

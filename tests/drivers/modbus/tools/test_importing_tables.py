@@ -25,8 +25,8 @@ from drivers.modbus.tools.importing.table.types import parse_type
 from drivers.modbus.wire.pdu import Table
 from gateway.cli.main import cli
 from gateway.core.errors import ConfigError
-from tests.declared_limits import reaches
 from tests.drivers.modbus.driver_rig import tags_in, tags_of
+from tests.support.declared_limits import reaches
 
 
 def remarks_of(text: str | bytes) -> str:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from drivers.modbus.tools.plant import PlantRegisters, bcd32, float_abcd, float_cdab, int16, uint32_cdab
 from drivers.modbus.wire.pdu import ExceptionCode, Table
-from gateway.client.plant import BoilerState, Plant
+from gateway.kit.simulate.plant import BoilerState, Plant
 
 HOLDING, INPUT = Table.HOLDING_REGISTERS, Table.INPUT_REGISTERS
 

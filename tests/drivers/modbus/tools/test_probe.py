@@ -16,12 +16,12 @@ from drivers.modbus.one_shot_client import Exchange
 from drivers.modbus.tools import report
 from drivers.modbus.tools.probe_request import ProbeArgumentError, build_span, may_change_device, raw_pdu
 from drivers.modbus.wire.client import TimedOut
-from tests.client.simulate.simulator import gateway as run
-from tests.client.simulate.simulator import simulator
-from tests.dead_port import dead_port
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.kit.simulate.simulator import gateway as run
+from tests.kit.simulate.simulator import simulator
+from tests.support.dead_port import dead_port
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 CASES = Path(__file__).parents[3] / "cases/probe"
 MAP = """

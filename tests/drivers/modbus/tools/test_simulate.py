@@ -17,12 +17,12 @@ from drivers.modbus.tools.board import Board
 from drivers.modbus.tools.simulate import Options, links_to_simulate
 from drivers.modbus.tools.simulator.faults import Faults, parse
 from drivers.modbus.tools.sources import load_map, modbus_links
-from gateway.client.simulate.screen import Prompt
 from gateway.config.values import HostPort
-from tests.certificates import Authority
-from tests.client.simulate.simulator import CommandOutput, gateway, simulator
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from gateway.kit.simulate.screen import Prompt
+from tests.kit.simulate.simulator import CommandOutput, gateway, simulator
+from tests.support.certificates import Authority
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 DEMO = str(Path(__file__).parents[4] / "configs/demo")
 MAP = """

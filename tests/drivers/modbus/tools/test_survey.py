@@ -19,7 +19,7 @@ from gateway.config.load import check
 from tests.aio.memory import LoopClock
 from tests.config.kinds import kinds
 from tests.drivers.modbus.rig import Plc, Request, frame
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 HR, IR, CO, DI = Table.HOLDING_REGISTERS, Table.INPUT_REGISTERS, Table.COILS, Table.DISCRETE_INPUTS
 LINK = ModbusLink.model_validate({"driver": "modbus", "host": "10.0.0.1:502"})

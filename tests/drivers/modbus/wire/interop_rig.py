@@ -12,8 +12,8 @@ from typing import Any
 from drivers.modbus.wire import pdu
 from drivers.modbus.wire.client import ClientSession, Event, Response
 from drivers.modbus.wire.pdu import Table
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 LOOPBACK = "127.0.0.1"
 PATIENCE_S = 10.0

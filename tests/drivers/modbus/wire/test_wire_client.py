@@ -24,7 +24,7 @@ from drivers.modbus.wire.pdu import Table
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.frames import FRAMES_MAX, FRAMES_PER_READ_MAX, WATCH_MAX_NS, FrameLog
 from gateway.core.session import Session
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 # modbus-part1.pcap of ITI/ICS-Security-Tools (Creative Commons Attribution 4.0): frame numbers, TCP payloads.
 # (request frame, request, response frame, response)

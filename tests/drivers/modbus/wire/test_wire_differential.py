@@ -21,7 +21,7 @@ from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession
 from tests.drivers.modbus import libmodbus
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 

@@ -23,8 +23,8 @@ from tests.drivers.modbus import libmodbus
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
 from tests.drivers.modbus.wire.interop_rig import Pump, dissect
 from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, EXTENDED, Memory, example, example_memory, responder
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 

@@ -27,8 +27,8 @@ from drivers.modbus.wire.server import ServerSession, UnknownUnit
 from gateway.core.errors import RemoteProtocolError
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
 from tests.drivers.modbus.wire.interop_rig import LOOPBACK, PATIENCE_S, UNIT, Pump, dissect
-from tests.peers import require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 

@@ -33,8 +33,8 @@ from drivers.modbus.wire.pdu import Table
 from drivers.modbus.wire.respond import Responder
 from tests.drivers.modbus.pymodbus_server import serving
 from tests.drivers.modbus.wire.line_rig import Registers
-from tests.peers import require
-from tests.timeouts import Deadline, scaled_timeout
+from tests.support.peers import require
+from tests.support.timeouts import Deadline, scaled_timeout
 
 pytestmark = pytest.mark.interop
 

@@ -16,7 +16,6 @@ from drivers.modbus.wire.pdu_response import response_error
 from drivers.modbus.wire.respond import DeferredResponse, Responder
 from drivers.modbus.wire.server import DEFERRED_MAX, ServerSession
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from tests.declared_limits import reaches
 from tests.drivers.modbus.wire.pdu_rig import (
     EXAMPLES,
     EXTENDED,
@@ -27,6 +26,7 @@ from tests.drivers.modbus.wire.pdu_rig import (
     fuzz_server,
     responder,
 )
+from tests.support.declared_limits import reaches
 
 
 def send_request(server: Responder | LineServer, request_hex: str, unit: int = 1) -> str:

@@ -15,7 +15,7 @@ from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import QUEUED_BYTES_MAX, Indication, ServerSession, UnknownUnit
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.session import Session
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 
 class Plant:

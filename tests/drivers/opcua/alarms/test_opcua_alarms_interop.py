@@ -14,8 +14,8 @@ import pytest
 from tests.drivers.opcua.event_rig import HIGH, SILENT, two_alarms
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
-from tests.peers import require
-from tests.timeouts import scaled_timeout, within
+from tests.support.peers import require
+from tests.support.timeouts import scaled_timeout, within
 
 pytestmark = pytest.mark.interop
 

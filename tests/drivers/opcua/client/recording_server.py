@@ -10,7 +10,7 @@ from drivers.opcua import structures
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
 from tests.drivers.opcua.scripted_server import Server, Session
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 WALL_NS = 1_700_000_000 * 10**9
 MS = 1_000_000

@@ -12,9 +12,9 @@ import pytest
 
 from drivers.opcua.client import chunk_guard
 from drivers.opcua.client.session import new_client
-from tests.declared_limits import reaches
-from tests.misbehaving_server import serving
-from tests.timeouts import scaled_timeout
+from tests.support.declared_limits import reaches
+from tests.support.misbehaving_server import serving
+from tests.support.timeouts import scaled_timeout
 
 
 def open_channel(chunks: Iterable[bytes], *, negotiated: int = 65_535) -> str:

@@ -10,12 +10,12 @@ import time
 import pytest
 
 from gateway.core.command import Outcome
-from tests.dead_port import dead_port
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.reading_client import reading
 from tests.drivers.opcua.running_server import url_of
-from tests.peers import require
-from tests.timeouts import within
+from tests.support.dead_port import dead_port
+from tests.support.peers import require
+from tests.support.timeouts import within
 
 pytestmark = pytest.mark.interop  # it needs asyncua
 TAGS = """

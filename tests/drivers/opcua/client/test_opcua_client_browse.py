@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from drivers.opcua.client import folders
+from drivers.opcua.client.finding import folders
 from gateway.core.errors import ConfigError
 from tests.drivers.browse_rig import (
     browsing,

@@ -16,13 +16,13 @@ from tests.drivers.opcua.client.recording_server import RecordingServer
 
 pytest.importorskip("asyncua", reason="the client runs on it")
 
-from drivers.opcua.client import gap
+from drivers.opcua.client.backfill import gap
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.batch import Cause
 from tests.aio.memory import until
 from tests.drivers.opcua.reading_client import ReadingClient
 from tests.drivers.opcua.scripted_server import play, tags
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 
 @pytest.fixture

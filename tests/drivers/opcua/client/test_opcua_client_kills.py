@@ -11,18 +11,18 @@ from random import Random
 
 import pytest
 
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua.client import driver as driver_module
-from drivers.opcua.client import gap
+from drivers.opcua.client.backfill import gap
 from gateway.core.batch import Cause
 from tests.aio.memory import until
 from tests.drivers.opcua.client.recording_server import RecordingServer
 from tests.drivers.opcua.killed_gateway import KilledGateway
 from tests.drivers.opcua.scripted_server import tags
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def kill_repeatedly(folder, monkeypatch, dice, *, names=("a", "b"), kills=5, **changes):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.peers import ROOT
+from tests.support.peers import ROOT
 
 PROGRAM = """
 import sys

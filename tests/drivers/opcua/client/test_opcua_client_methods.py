@@ -15,7 +15,7 @@ from tests.drivers.opcua.event_rig import two_alarms
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.reading_client import reading
 from tests.drivers.opcua.running_server import url_of
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 METHODS = """

@@ -14,8 +14,8 @@ from gateway.core.command import Outcome
 from tests.drivers.opcua.broken_cable import proxy_to
 from tests.drivers.opcua.node_server import node_server
 from tests.drivers.opcua.reading_client import ReadingClient, reading
-from tests.peers import require
-from tests.timeouts import slowness
+from tests.support.peers import require
+from tests.support.timeouts import slowness
 
 pytestmark = pytest.mark.interop
 TAGS = """

@@ -12,21 +12,22 @@ import pytest
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua import structures
-from drivers.opcua.client import items, tag_finder
+from drivers.opcua.client import items
 from drivers.opcua.client.calling import MethodCaller
+from drivers.opcua.client.finding import tag_finder
 from drivers.opcua.client.subscriptions import Subscription
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.core.batch import Cause
 from gateway.core.command import Outcome
 from gateway.core.errors import RemoteProtocolError
-from tests import virtual_time
 from tests.aio.memory import LoopClock, until
 from tests.drivers.opcua import scripted_server
 from tests.drivers.opcua.lasting_server import LastingServer
 from tests.drivers.opcua.lasting_server import Subscription as ServerSubscription
 from tests.drivers.opcua.reading_client import SITE, ReadingClient
 from tests.drivers.opcua.scripted_server import NAMES, number, tags
+from tests.support import virtual_time
 
 LOST = (None, "bad/comm-lost")
 NORMAL = ", scan: normal"

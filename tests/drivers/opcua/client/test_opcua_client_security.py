@@ -14,8 +14,8 @@ from tests.drivers.opcua.node_server import node_server
 from tests.drivers.opcua.reading_client import ReadingClient, reading
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import certificate_of, der, key_of
-from tests.peers import require
-from tests.timeouts import slowness
+from tests.support.peers import require
+from tests.support.timeouts import slowness
 
 pytestmark = pytest.mark.interop
 RAMP = 'ramp: {at: "ns=1;s=plant/Ramp"}'

@@ -20,8 +20,8 @@ from gateway.core.command import Outcome
 from gateway.core.errors import LinkError
 from tests.aio.memory import until
 from tests.drivers.opcua.reading_client import ReadingClient
-from tests.seeds import seeds
-from tests.virtual_time import now_ns, run
+from tests.support.seeds import seeds
+from tests.support.virtual_time import now_ns, run
 
 pytest.importorskip("asyncua", reason="the client runs on it")
 

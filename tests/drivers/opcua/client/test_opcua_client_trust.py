@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
-from gateway.pipeline.plan.security_warnings import security_warnings
+from gateway.pipeline.plan.advice.security_warnings import security_warnings
 from tests.config.kinds import kinds
 from tests.drivers.opcua.broken_cable import proxy_to
 from tests.drivers.opcua.event_rig import DAY, Alarms
@@ -19,7 +19,7 @@ from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.reading_client import ReadingClient, reading
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import certificate_of, der, key_of
-from tests.peers import require
+from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
 RAMP = 'ramp: {at: "ns=1;s=plant/Ramp", sampling: 0s}'

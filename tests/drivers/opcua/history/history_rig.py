@@ -12,7 +12,7 @@ from gateway.pipeline.status.history import HistoryService
 from tests.drivers.opcua.served import Session
 from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS as S
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 TREND, OTHER = NodeId(1, "trend"), NodeId(1, "other")
 AVERAGE, SLOPED, MINIMUM, MAXIMUM, COUNT, START, END, DELTA, GOOD_MS, TIME_AVERAGE, INTERPOLATIVE = (

@@ -8,7 +8,7 @@ from gateway.core.history import Page
 from gateway.core.past_points import PastPoint
 from gateway.core.point import ValueType
 from gateway.core.samples import Sample
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ from drivers.opcua.subscriptions.subscription import STATUS_CHANGE
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType
 from gateway.core.point import ValueType
-from tests.declared_limits import reaches
 from tests.drivers.opcua.subscribing import MS, Client, Plant
+from tests.support.declared_limits import reaches
 
 FARAWAY_MS = 10**7
 

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.variables import Branch, Browsed, Variable
 from drivers.opcua.one_shot_client import Login
+from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.tools.import_nodes import build_draft
 from drivers.opcua.tools.machines import find_machines
 from drivers.opcua.tools.probe import APPLICATION_URI

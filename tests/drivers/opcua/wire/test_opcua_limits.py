@@ -5,9 +5,9 @@ import pytest
 from drivers.opcua import structures
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
-from tests.declared_limits import reaches
 from tests.drivers.opcua.served import ServedSite
 from tests.drivers.opcua.subscription_rig import Client
+from tests.support.declared_limits import reaches
 
 RAW = structures.ReadRawModifiedDetails(start_time=1, end_time=2)
 REQUESTS = {  # keyed by the node ID of the variable in OperationLimits

@@ -21,7 +21,7 @@ from drivers.opcua.wire.values import (
     Variant,
 )
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from tests.declared_limits import reaches
+from tests.support.declared_limits import reaches
 
 GUID = Guid("72962B91-FA75-4AE6-8D28-B404DC7DAF63")
 TIME_NS = 1_766_000_000_123_456_700

@@ -12,7 +12,7 @@ from gateway.core import quality as q
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 from tests.aio.memory import LoopClock
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 SITE = """
 version: 1

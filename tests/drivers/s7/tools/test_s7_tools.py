@@ -20,7 +20,7 @@ from gateway.features.demo.ports import free_port
 from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.s7.s7_site import parts_of, running
 from tests.drivers.s7.tools.tia_exports import SOURCE
-from tests.peers import require
+from tests.support.peers import require
 
 # As nodes7 0.3.18 sends them: connect, set up, and read DB1.DBW0
 CONNECT = bytes.fromhex("0300001611e00000000200c0010ac1020100c2020102")

@@ -12,8 +12,8 @@ from drivers.s7.models import S7Tag
 from drivers.s7.tools.importing import importer
 from drivers.s7.tools.importing.source import DEPTH_MAX
 from gateway.core.errors import ConfigError
-from tests.declared_limits import reaches
 from tests.drivers.s7.tools.tia_exports import ROWS, SDF, SOURCE, XML, block, imported
+from tests.support.declared_limits import reaches
 
 
 def addresses(text, **options):

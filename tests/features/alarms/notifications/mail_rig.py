@@ -10,8 +10,8 @@ from gateway.features.alarms.notifications.config import MailServer
 from gateway.features.alarms.notifications.outbox import NotificationEntry
 from gateway.features.alarms.payloads import AlarmView
 from gateway.features.demo.ports import free_port
-from tests.peers import LOOPBACK, require
-from tests.timeouts import scaled_timeout
+from tests.support.peers import LOOPBACK, require
+from tests.support.timeouts import scaled_timeout
 
 ANNA = "anna@plant.example"
 

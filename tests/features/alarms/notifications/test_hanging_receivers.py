@@ -13,7 +13,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.features.alarms.notifications.service import Notifications
 from gateway.pipeline.plan.kinds import kinds
 from tests.pipeline.flow.hub_rig import ManualClock
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 SITE = """
 version: 1

@@ -10,10 +10,10 @@ import pytest
 
 from gateway.features.alarms.notifications import mail, webhook
 from gateway.features.alarms.notifications.mail import DeliveryError, send_mail
-from tests.certificates import Authority
-from tests.declared_limits import reaches
 from tests.features.alarms.notifications.mail_rig import ANNA, mail_server, serving
-from tests.peers import LOOPBACK, require
+from tests.support.certificates import Authority
+from tests.support.declared_limits import reaches
+from tests.support.peers import LOOPBACK, require
 
 
 @pytest.mark.interop

@@ -20,9 +20,9 @@ from gateway.features.alarms.notifications.mail import DeliveryError, send_mail
 from gateway.features.alarms.notifications.text import Sender, body, subject
 from gateway.features.alarms.notifications.webhook import post
 from gateway.features.demo.ports import free_port
-from tests.certificates import Authority
 from tests.features.alarms.notifications.mail_rig import sample_notification
-from tests.peers import LOOPBACK, require
+from tests.support.certificates import Authority
+from tests.support.peers import LOOPBACK, require
 
 SENDER = Sender(
     gateway="gw1",

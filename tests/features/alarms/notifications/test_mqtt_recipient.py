@@ -10,9 +10,9 @@ import pytest
 from gateway.config.load import check
 from gateway.core.errors import LinkError
 from gateway.pipeline.plan.kinds import kinds
-from tests.declared_limits import reaches
 from tests.features.alarms.notifications.mqtt_rig import SITE, Plant, site
-from tests.virtual_time import run
+from tests.support.declared_limits import reaches
+from tests.support.virtual_time import run
 
 
 def test_a_flood_is_one_message_and_reminders_follow_until_it_is_acknowledged(tmp_path: Path) -> None:

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.check import check
+from gateway.cli.planning.check import check
 from gateway.core.errors import ConfigError
 from tests.features.alarms.notifications.mqtt_rig import BOARD, Plant, site
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 HEAD = """version: 1
 gateway: {name: gw1}

@@ -10,13 +10,13 @@ import msgspec
 import pytest
 
 from gateway.core.alarms import AlarmAction, AlarmPriority
-from gateway.core.components import ComponentState
+from gateway.core.health.components import ComponentState
 from gateway.features.alarms.notifications.mail import Rejection
 from gateway.features.alarms.notifications.outbox import ENTRIES_MAX
 from gateway.features.alarms.payloads import alarm_view
 from gateway.features.alarms.register import AlarmRegister
-from tests.declared_limits import reaches
 from tests.features.alarms.notifications.recipient_rig import ANNA, BEN, Plant, S, alarm
+from tests.support.declared_limits import reaches
 
 URGENT = AlarmPriority.URGENT
 

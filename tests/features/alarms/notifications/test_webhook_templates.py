@@ -23,11 +23,11 @@ from gateway.features.alarms.notifications.delivery import TEXT_BYTES_MAX, Couri
 from gateway.features.alarms.notifications.outbox import NotificationEntry, Outbox
 from gateway.features.alarms.notifications.text import Sender
 from gateway.pipeline.plan.kinds import kinds
-from tests.certificates import Authority
-from tests.declared_limits import reaches
 from tests.features.alarms.alarm_rig import BASE_CONFIG, DEVICES, blocks
 from tests.features.alarms.notifications.mail_rig import sample_notification
-from tests.peers import LOOPBACK
+from tests.support.certificates import Authority
+from tests.support.declared_limits import reaches
+from tests.support.peers import LOOPBACK
 
 AWKWARD = 'Tür "3" \\ {token} {text} <!channel> [a](b)\r\nX-Added: 1 ' + "€" * 30
 SANITISED = AWKWARD.replace("\r\n", "  ")

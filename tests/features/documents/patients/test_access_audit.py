@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 from drivers.hl7.documents import KIND
 from gateway.api.request import Response
-from gateway.config.patients import PatientsSection
+from gateway.config.keys.patients import PatientsSection
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.documents.patients.api import PATH, routes

@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from gateway.core.documents.patients import Patient
 from gateway.core.errors import StorageError
-from gateway.core.patients import Patient
 from gateway.disk.state_directory import PATIENTS
 from tests.features.documents.patients.ward import NOON, S, Ward
 

@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 
 from drivers.hl7.documents import KIND
-from gateway.config.patients import PatientsSection
+from gateway.config.keys.patients import PatientsSection
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.documents.patients.register import PatientRegister
 from tests.pipeline.journal.support import ManualClock

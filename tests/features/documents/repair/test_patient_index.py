@@ -7,12 +7,12 @@ import msgspec
 import pytest
 
 from drivers.hl7.documents import KIND
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.features.documents.records import StoredDocument
 from gateway.features.documents.repair import patient_search
 from gateway.features.documents.repair.patient_index import FILE_NAME, PatientIndex
-from tests.declared_limits import reaches
 from tests.features.documents.repair.messages import hl7
+from tests.support.declared_limits import reaches
 
 
 class Archive:

@@ -13,9 +13,16 @@ from click.testing import CliRunner
 from pydicom.data import get_testdata_file
 
 from gateway.cli.main import cli
-from tests.declared_limits import reaches
 from tests.features.documents.repair.messages import hl7
-from tests.system.document_rig import FAMILY, NUMBER, PLANTED, count_delivered_files, drop, printed_by_process
+from tests.support.declared_limits import reaches
+from tests.system.documents.document_rig import (
+    FAMILY,
+    NUMBER,
+    PLANTED,
+    count_delivered_files,
+    drop,
+    printed_by_process,
+)
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import until
 

@@ -8,14 +8,14 @@ from contextlib import closing
 import pytest
 
 from drivers.hl7.documents import KIND
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.core.errors import StorageFull
 from gateway.features.documents.records import StoredDocument
 from gateway.features.documents.repair.patient_index import PatientIndex
-from gateway.features.documents.repair.responses import ResponseStore
+from gateway.features.documents.storage.responses import ResponseStore
 from tests.features.documents.operations_rig import run_with_site
 from tests.features.documents.repair.messages import hl7
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 GAPS = ((0, 0, 1, 1),)
 
@@ -53,7 +53,7 @@ def test_a_query_reports_a_full_disk_and_works_again_afterwards(tmp_path, monkey
     async def scenario(site):
         await site.put("a")
         with monkeypatch.context() as patch:
-            patch.setattr("gateway.features.documents.commit_wait.FULL_DISK_WAIT_S", 0.01)
+            patch.setattr("gateway.features.documents.delivery.commit_wait.FULL_DISK_WAIT_S", 0.01)
 
             def fill_disk(*_):
                 for name in ("write", "writev", "pwrite", "pwritev"):

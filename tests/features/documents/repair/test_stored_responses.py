@@ -9,20 +9,20 @@ import pytest
 
 from drivers.hl7.config import Hl7Destination as Model
 from drivers.hl7.destination import Hl7Destination
-from gateway.core.document import Document
 from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.documents.document import Document
 from gateway.core.errors import LinkError, StorageError
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE, StoredDocument
-from gateway.features.documents.repair import responses
 from gateway.features.documents.repair.reporting import ReportingDestination
-from gateway.features.documents.repair.responses import FILE_NAME, ResponseStore
-from gateway.features.documents.repair.side_database import gaps_of
-from gateway.features.documents.sender import wait_committed
-from tests.declared_limits import reaches
+from gateway.features.documents.storage import responses
+from gateway.features.documents.storage.responses import FILE_NAME, ResponseStore
+from gateway.features.documents.storage.side_database import gaps_of
 from tests.drivers.fhir.rest import fhir_servers as fhir
 from tests.drivers.hl7.http_rig import running_server
 from tests.drivers.hl7.receivers import destination, message, outgoing, receiving
 from tests.features.documents.service_rig import run
+from tests.support.declared_limits import reaches
 
 
 @pytest.fixture
@@ -78,9 +78,9 @@ def test_the_size_limit_spares_dead_letters(store):
 
 
 @reaches(
-    "gateway.features.documents.repair.responses.RESPONSE_BYTES_MAX",
-    "gateway.features.documents.repair.responses.BUFFERED_BYTES_MAX",
-    "gateway.features.documents.repair.responses.SHOWN_MAX",
+    "gateway.features.documents.storage.responses.RESPONSE_BYTES_MAX",
+    "gateway.features.documents.storage.responses.BUFFERED_BYTES_MAX",
+    "gateway.features.documents.storage.responses.SHOWN_MAX",
 )
 def test_limits_are_reported(store, caplog):
     store.add((1, 1), "archive", "only", time_ns=1)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
+from gateway.features.documents.delivery.sender import wait_committed
 from gateway.features.documents.records import LANE
-from gateway.features.documents.sender import wait_committed
 from tests.features.documents.operations_rig import operations_of
-from tests.timeouts import scaled_timeout
+from tests.support.timeouts import scaled_timeout
 
 
 def hl7(type_, *segments, patient="1", sender="HOSP"):

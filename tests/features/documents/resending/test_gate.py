@@ -10,20 +10,20 @@ import pytest
 from gateway.features.documents.operations import DocumentOperationError
 from gateway.features.documents.records import LANE, id_text
 from gateway.features.documents.resending import gate, versions
-from gateway.features.documents.resending.decisions import (
+from gateway.features.documents.routes import Route
+from gateway.features.documents.storage.decisions import (
     BY_ID,
     CORRECTED_FOR,
     CORRECTS,
     LATER_UNKNOWN,
     Overrides,
 )
-from gateway.features.documents.routes import Route
-from gateway.features.documents.search import DocumentQuery
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.search import DocumentQuery
+from gateway.features.documents.storage.store import Destination
 from gateway.features.documents.translation import Translation
-from tests.declared_limits import reaches
 from tests.features.documents.resending.lab import MERGE, MOVE, Lab, hl7, order, result, visit
 from tests.features.documents.service_rig import run
+from tests.support.declared_limits import reaches
 
 
 @pytest.fixture

@@ -8,12 +8,12 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from gateway.core.document import Document
+from gateway.core.documents.document import Document
 from gateway.features.documents.missed.relocation import is_relocation_due, run_relocations
 from gateway.features.documents.records import REFUSED
-from gateway.features.documents.resending.decisions import BY_ID, LATER_UNKNOWN
 from gateway.features.documents.routes import Route
-from gateway.features.documents.store import Destination
+from gateway.features.documents.storage.decisions import BY_ID, LATER_UNKNOWN
+from gateway.features.documents.storage.store import Destination
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.disk.salts import salts as salts  # noqa: PLC0414 - a fixture
 from tests.features.documents.resending.lab import Lab, result

@@ -1,7 +1,7 @@
 """Compaction does not fill the time in which a tag was not configured."""
 
+from gateway.core.changes.outline import TagOutline
 from gateway.core.identity import NO_UIDS
-from gateway.core.outline import TagOutline
 from gateway.core.point import ValueType
 from gateway.pipeline.views.history_names import HistoryNames
 from gateway.pipeline.views.tag_lineage import Lineage

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from examples.deduplicate import Deduplicator
-from gateway.core.duty import Duty
+from gateway.core.pair.duty import Duty
 from tests.features.redundancy.rig import PairRig, member_of
 from tests.simulation.gateway.oracle.pair_facts import Message, Reading, Request
 from tests.simulation.gateway.parts.modbus import READ, WRITE_ONE, frame, read_frame

@@ -11,7 +11,7 @@ import yaml
 
 from gateway.cluster.embedded.service import EmbeddedMember
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.translate.command import ParsedCommand
+from gateway.pipeline.translate.commands.command import ParsedCommand
 from tests.simulation.gateway.machine import usual_job_delay_s
 from tests.simulation.gateway.oracle.pair_facts import Command, Override, Upset
 from tests.simulation.gateway.pair.plant import PORTS, Plant

@@ -7,7 +7,7 @@ import json
 from contextlib import closing, suppress
 from random import Random
 
-from gateway.client.sparkplug.wire.payload import Metric, Payload, encode_payload
+from gateway.kit.sparkplug.wire.payload import Metric, Payload, encode_payload
 from tests.simulation.gateway.oracle.commands import LIMIT, RESPONSE_S, Command
 from tests.simulation.gateway.parts.actuator import SET_POINTS, SWITCHES
 from tests.simulation.gateway.parts.part import Config, Part

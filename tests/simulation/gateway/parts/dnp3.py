@@ -17,7 +17,7 @@ from tests.simulation.gateway.parts.device import Device
 from tests.simulation.gateway.parts.part import Config
 from tests.simulation.gateway.peers.dnp3 import Line
 from tests.simulation.gateway.trace import Value
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 ANALOG, ANALOG_EVENT = 30, 32
 

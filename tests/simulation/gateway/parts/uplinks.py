@@ -7,7 +7,7 @@ import json
 import re
 from typing import Any, ClassVar
 
-from gateway.client.sparkplug.wire.payload import Metric, decode_payload
+from gateway.kit.sparkplug.wire.payload import Metric, decode_payload
 from tests.simulation.gateway.parts import queues
 from tests.simulation.gateway.parts.device import DEVICES
 from tests.simulation.gateway.parts.part import Config

@@ -8,7 +8,7 @@ from typing import Any
 
 from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.events import Event
-from tests.virtual_time import now_ns
+from tests.support.virtual_time import now_ns
 
 
 class Line:

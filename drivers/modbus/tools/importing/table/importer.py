@@ -18,7 +18,7 @@ from drivers.modbus.tools.importing.table.text_file import read_text
 from drivers.modbus.tools.importing.table.types import parse_type
 from drivers.modbus.tools.importing.table.workbook import is_workbook, read_workbook
 from gateway.config.draft import Draft
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.errors import ConfigError
 
 

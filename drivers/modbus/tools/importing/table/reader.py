@@ -34,7 +34,7 @@ from drivers.modbus.tools.importing.table.sheet import Row, Sheet
 from drivers.modbus.tools.importing.table.tables import find_mentioned_table, parse_table
 from drivers.modbus.tools.importing.table.types import parse_type, register_count
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
 
 _SMA: Final = re.compile(r"fix\s?\d|enum|raw|temp|dt|fw|duration|utf8|ip4|tm|rev", re.IGNORECASE)
 """The display formats that SMA's lists give in addition to the type."""

@@ -26,7 +26,7 @@ from drivers.modbus.tools.importing.table.types import (
     with_registers,
 )
 from gateway.config.draft import DraftDevice
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
 
 _BITS: Final = re.compile(
     r"(?:bits?|b)?\s*(\d{1,2})(?:\s*(?:-|–|…|\.{2,3}|to|bis|~|:)\s*(?:bit|b)?\s*(\d{1,2}))?", re.IGNORECASE

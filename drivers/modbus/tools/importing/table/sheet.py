@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from drivers.modbus.tools.importing.table.numbers import DecimalMark
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.tree import FilePosition
 from gateway.pipeline.plan.tables.workbook import Row
 
 __all__ = ["ROWS_MAX", "Row", "Sheet", "decimal_mark"]

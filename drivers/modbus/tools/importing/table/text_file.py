@@ -16,8 +16,8 @@ from drivers.modbus.tools.importing.draft_builder import DraftBuilder
 from drivers.modbus.tools.importing.table.header import find_headers
 from drivers.modbus.tools.importing.table.numbers import DecimalMark
 from drivers.modbus.tools.importing.table.sheet import ROWS_MAX, Row, Sheet, decimal_mark
-from gateway.config.reader import FILE_BYTES_MAX
-from gateway.config.tree import FilePosition
+from gateway.config.parsing.reader import FILE_BYTES_MAX
+from gateway.config.parsing.tree import FilePosition
 from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import ConfigError
 

@@ -10,15 +10,15 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.guards import guard_key
-from gateway.cluster.rejections import KEPT
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.rejections import KEPT
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agreement.records import open_step
-from gateway.cluster.storage.sites.changes import versions
 from gateway.cluster.storage.sites.changes.arbiter import Arbiter, Arrival, LocalChange, Merged
 from gateway.cluster.storage.sites.changes.records import Content, Version
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.changes.versions import ASK, Side
+from gateway.cluster.storage.sites.changes.versioning import versions
+from gateway.cluster.storage.sites.changes.versioning.versions import ASK, Side
 
 
 class AgreedKeys(Arbiter):

@@ -9,9 +9,11 @@ import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
-from gateway.cluster.evicted_copies import EVICTED, PREFIXES, PREFIXES_END
-from gateway.cluster.guards import guard_of_prefix
 from gateway.cluster.rule_guards import RuleGuards, prefix_of
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.evicted_copies import EVICTED, PREFIXES, PREFIXES_END
+from gateway.cluster.state.guards import guard_of_prefix
+from gateway.cluster.state.write_requests import COMMANDS, WriteRequest
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.classification import ClassifierPorts, WriteClassifier
 from gateway.cluster.storage.sites.agreement.coordinator import Coordinator
@@ -37,16 +39,14 @@ from gateway.cluster.storage.sites.agreement.records import Changes, changed_key
 from gateway.cluster.storage.sites.agreement.recovery_point import rpo_warnings
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.agreement.set_aside_writes import SetAsideWrites
-from gateway.cluster.storage.sites.agreement.store_steps import retry_until_response
 from gateway.cluster.storage.sites.agreement.waiting import WaitingWrites
 from gateway.cluster.storage.sites.agreement.witness import Witness
 from gateway.cluster.storage.sites.agreement.write_requests import WriteRequestProcessor
 from gateway.cluster.storage.sites.changes.rules import LEAD
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import AgentResponse, Handler, SiteLines, SiteRequest
+from gateway.cluster.storage.sites.store_steps import retry_until_response
 from gateway.cluster.wire.commands import Delete, Put
-from gateway.cluster.write_requests import COMMANDS, WriteRequest
 from gateway.core.clock import Clock
 
 # after the agent starts, writes wait this long for other sites instead of being rejected

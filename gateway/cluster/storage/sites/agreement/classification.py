@@ -12,8 +12,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.cluster.rejections import InvalidWriteError
 from gateway.cluster.replication.classifier import SEARCHED_BYTES_MAX, PatternClassifier
+from gateway.cluster.settings.send_config import SendByClass
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.rejections import InvalidWriteError
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, Details, ValueClass
 from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
@@ -22,10 +24,8 @@ from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.agreement.write_plan import WritePlan
 from gateway.cluster.storage.sites.changes.chunks import ChunkStore
 from gateway.cluster.storage.sites.changes.files import FileStore
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.remote_classifier import SAMPLE_BYTES, RemoteClassifier, RequestClasses
 from gateway.cluster.storage.sites.send_choice import is_labelled
-from gateway.cluster.storage.sites.send_config import SendByClass
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.cluster.wire.files import PIECE_BYTES_MAX, FileReference
 from gateway.core.errors import GatewayError

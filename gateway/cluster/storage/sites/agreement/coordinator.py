@@ -13,8 +13,14 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.guards import guard_key
-from gateway.cluster.rejections import InvalidWriteError, WriteDeniedError
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.rejections import InvalidWriteError, WriteDeniedError
+from gateway.cluster.state.write_requests import (
+    WRITE_REQUESTS,
+    WriteRequest,
+    WriteResponse,
+    response_operations,
+)
 from gateway.cluster.storage.engine import Compacted, NoAnswer
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.agreement.agreed_keys import after, recorded_version, union
@@ -41,18 +47,17 @@ from gateway.cluster.storage.sites.agreement.records import (
     unlock_operations,
 )
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
-from gateway.cluster.storage.sites.agreement.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.storage.sites.agreement.waiting import CONFIRM_TIMEOUT_S, UNCONFIRMED, WaitingWrites
 from gateway.cluster.storage.sites.agreement.write_plan import WritePlan, plan_write
 from gateway.cluster.storage.sites.changes.agreed import contents_of
 from gateway.cluster.storage.sites.changes.records import digest_of
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteUnreachableError
+from gateway.cluster.storage.sites.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.wire.commands import Check, Put, Transaction
-from gateway.cluster.write_requests import WRITE_REQUESTS, WriteRequest, WriteResponse, response_operations
-from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
+from gateway.core.timing.backoff import BasicBackoff
 
 PROMISE_TIMEOUT_S: Final = 10.0  # the write is aborted if a site does not promise within this time
 LOCK_TIMEOUT_S: Final = 12.0  # how long a write waits for other writes to the same keys

@@ -33,9 +33,9 @@ from gateway.cluster.storage.sites.agreement.records import (
     split_name,
     unlock_operations,
 )
-from gateway.cluster.storage.sites.agreement.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteUnreachableError
+from gateway.cluster.storage.sites.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put
 

@@ -15,23 +15,23 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.evicted_copies import PREFIXES, PREFIXES_END
-from gateway.cluster.guards import guard_key
-from gateway.cluster.leases import ENDING, ending_key, request_detach
-from gateway.cluster.rejections import KEPT
 from gateway.cluster.rule_guards import LEADS
+from gateway.cluster.state.evicted_copies import PREFIXES, PREFIXES_END
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.leases import ENDING, ending_key, request_detach
+from gateway.cluster.state.rejections import KEPT
+from gateway.cluster.state.write_requests import is_for_agent
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.agreement.leads import Leads
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
-from gateway.cluster.storage.sites.agreement.store_steps import unchanged_condition
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.changes.transactions import BYTES_AT_ONCE, transaction_bytes
+from gateway.cluster.storage.sites.store_steps import unchanged_condition
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Revoke
-from gateway.cluster.write_requests import is_for_agent
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")

@@ -15,7 +15,18 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from gateway.cluster.rejections import InvalidWriteError, WriteDeniedError, build_error
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.rejections import InvalidWriteError, WriteDeniedError, build_error
+from gateway.cluster.state.write_requests import (
+    FORWARDED,
+    WRITE_REQUESTS,
+    ForwardedWrite,
+    WriteRequest,
+    WriteResponse,
+    encode,
+    response_operations,
+    submit_transaction,
+)
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, LOCKS
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
@@ -31,29 +42,18 @@ from gateway.cluster.storage.sites.agreement.records import (
 )
 from gateway.cluster.storage.sites.agreement.repeats import MaybeAppliedError, RepeatedWrites
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
-from gateway.cluster.storage.sites.agreement.store_steps import (
-    holds,
-    retry_until_response,
-    unchanged_condition,
-)
 from gateway.cluster.storage.sites.agreement.write_plan import check_portable
 from gateway.cluster.storage.sites.agreement.write_requests import wait_for_response
 from gateway.cluster.storage.sites.changes.chunks import locked_until_ms
 from gateway.cluster.storage.sites.changes.records import Content, digest_of
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRequest, SiteUnreachableError, Urgency
-from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
-from gateway.cluster.write_requests import (
-    FORWARDED,
-    WRITE_REQUESTS,
-    ForwardedWrite,
-    WriteRequest,
-    WriteResponse,
-    encode,
-    response_operations,
-    submit_transaction,
+from gateway.cluster.storage.sites.store_steps import (
+    holds,
+    retry_until_response,
+    unchanged_condition,
 )
+from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 

@@ -12,12 +12,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from gateway.cluster.rule_guards import decode_lead
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.set_aside import SetAside, set_aside_operations
+from gateway.cluster.storage.objects.set_aside import SetAside, set_aside_operations
 from gateway.cluster.storage.sites.agreement.leadership_peers import may_wait
 from gateway.cluster.storage.sites.agreement.leadership_records import DEPOSED, FOLLOWED
 from gateway.cluster.storage.sites.agreement.leads import Leads
-from gateway.cluster.storage.sites.changes import versions
 from gateway.cluster.storage.sites.changes.arbiter import (
     Arbiter,
     Arrival,
@@ -27,8 +27,8 @@ from gateway.cluster.storage.sites.changes.arbiter import (
 )
 from gateway.cluster.storage.sites.changes.records import Version, digest_of, site_of
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.changes.versions import Side
-from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.changes.versioning import versions
+from gateway.cluster.storage.sites.changes.versioning.versions import Side
 from gateway.core.clock import Clock
 
 COPIED_EPOCH: Final = -1  # epoch of content copied by the previous release; its number is the copy's cursor

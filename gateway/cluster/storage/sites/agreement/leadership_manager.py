@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final, NoReturn
 
 from gateway.cluster.rule_guards import RuleLeader
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.sites.agent_store import NotAgentError
 from gateway.cluster.storage.sites.agreement.leadership_peers import Peer
 from gateway.cluster.storage.sites.agreement.leadership_records import (
@@ -25,7 +26,6 @@ from gateway.cluster.storage.sites.agreement.leadership_records import (
 )
 from gateway.cluster.storage.sites.agreement.leads import REQUEST_TIMEOUT_S, Leads
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteUnreachableError, Urgency
 from gateway.core.errors import GatewayError
 

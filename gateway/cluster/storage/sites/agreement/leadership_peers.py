@@ -9,8 +9,8 @@ import msgspec
 
 from gateway.cluster.replication.intelligent import WAIT
 from gateway.cluster.rule_guards import RuleLeader
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.sites.agreement.leadership_records import Progress, Standing, is_same
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import SiteLines
 
 CONNECT_WAIT_S: Final = 3.0  # how long a new agent waits for connections before it accepts writes

@@ -10,7 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from gateway.cluster.guards import guard_of_prefix
 from gateway.cluster.rule_guards import (
     COMPARING,
     LEADS,
@@ -20,6 +19,9 @@ from gateway.cluster.rule_guards import (
     prefix_of,
     read_leader,
 )
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.guards import guard_of_prefix
+from gateway.cluster.state.write_requests import AGENT_WRITES
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.leadership_peers import Peer, Peers
 from gateway.cluster.storage.sites.agreement.leadership_records import (
@@ -36,15 +38,13 @@ from gateway.cluster.storage.sites.agreement.leadership_records import (
     is_same,
 )
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
-from gateway.cluster.storage.sites.agreement.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.storage.sites.agreement.witness import DRIFT, LEASE_S
 from gateway.cluster.storage.sites.changes.records import IDENTITY
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteUnreachableError
+from gateway.cluster.storage.sites.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put
-from gateway.cluster.write_requests import AGENT_WRITES
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 

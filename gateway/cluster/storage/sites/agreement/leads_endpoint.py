@@ -8,14 +8,14 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.rule_guards import RuleLeader
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.api.agreement import LeaderChange, LeaderView, LeadsView
 from gateway.cluster.storage.sites.agreement.leadership_manager import LeadershipManager
 from gateway.cluster.storage.sites.agreement.leadership_records import HandOver
 from gateway.cluster.storage.sites.agreement.leads import Leads
 from gateway.cluster.storage.sites.agreement.set_aside_writes import SetAsideWrites
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import AgentResponse, SiteLines, SiteUnreachableError
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")

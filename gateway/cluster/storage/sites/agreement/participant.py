@@ -14,8 +14,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.guards import guard_key
-from gateway.cluster.rejections import KEPT
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.rejections import KEPT
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.entries import DETAILS
@@ -52,15 +52,15 @@ from gateway.cluster.storage.sites.agreement.records import (
     user_key_of,
 )
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
-from gateway.cluster.storage.sites.agreement.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.storage.sites.agreement.write_plan import check_not_retained
 from gateway.cluster.storage.sites.changes.agreed import contents_of
 from gateway.cluster.storage.sites.changes.records import Version, digest_of
 from gateway.cluster.storage.sites.changes.rules import ALL_OR_NONE
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.changes.versions import covers
+from gateway.cluster.storage.sites.changes.versioning.versions import covers
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteUnreachableError
 from gateway.cluster.storage.sites.retention import SINCE
+from gateway.cluster.storage.sites.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.clock import Clock

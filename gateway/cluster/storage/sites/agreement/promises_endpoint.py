@@ -10,7 +10,7 @@ from gateway.cluster.storage.api.agreement import ConflictView, PromisesView, Pr
 from gateway.cluster.storage.sites.agreement.participant import Participant
 from gateway.cluster.storage.sites.agreement.records import changed_keys
 from gateway.cluster.storage.sites.ports import AgentResponse
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
 _encode: Final = msgspec.json.Encoder().encode

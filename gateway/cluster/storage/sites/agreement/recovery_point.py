@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.settings.sites import SiteRule
 from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
 

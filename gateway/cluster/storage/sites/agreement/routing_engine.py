@@ -12,9 +12,21 @@ from contextlib import suppress
 from typing import Final
 
 from gateway.aio.clock import SystemClock
-from gateway.cluster.queries import RESULT_KEYS_MAX
-from gateway.cluster.rejections import RejectionKind, WriteDeniedError, build_error, classify_error
 from gateway.cluster.rule_guards import ReadKey, RuleGuards
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.queries import RESULT_KEYS_MAX
+from gateway.cluster.state.rejections import RejectionKind, WriteDeniedError, build_error, classify_error
+from gateway.cluster.state.write_requests import (
+    RESPONSE_TIMEOUT_S,
+    WRITE_REQUESTS,
+    WRITE_RESPONSES,
+    cancel_transaction,
+    decode_response,
+    decode_write,
+    is_for_agent,
+    resume_transaction,
+    submit_transaction,
+)
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import (
@@ -31,20 +43,8 @@ from gateway.cluster.storage.sites.agreement.ended_leases import revoke
 from gateway.cluster.storage.sites.agreement.records import Changes, operation_keys
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.agreement.write_requests import wait_for_response
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.commands import Check, Delete, Operation, Outcome, Put, Revoke, Transaction
-from gateway.cluster.write_requests import (
-    RESPONSE_TIMEOUT_S,
-    WRITE_REQUESTS,
-    WRITE_RESPONSES,
-    cancel_transaction,
-    decode_response,
-    decode_write,
-    is_for_agent,
-    resume_transaction,
-    submit_transaction,
-)
 from gateway.core.abilities import implements
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError

@@ -8,9 +8,9 @@ from typing import Final
 from gateway.cluster.replication.intelligent import WAIT
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.rule_guards import ReadKey
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agreement.records import Changes, changed_keys, user_key_of
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.send_choice import send_mode
 from gateway.cluster.wire.commands import Delete, Put
 

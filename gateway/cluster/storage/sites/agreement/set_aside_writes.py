@@ -13,14 +13,14 @@ import msgspec
 
 from gateway.cluster.storage.api.agreement import LeadsView, SetAsideChange, SetAsideOutcome, SetAsideView
 from gateway.cluster.storage.entries import Time
-from gateway.cluster.storage.set_aside import SET_ASIDE, SetAside, dismiss_operations, iter_set_aside
+from gateway.cluster.storage.objects.set_aside import SET_ASIDE, SetAside, dismiss_operations, iter_set_aside
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.forwarding import WriteForwarder
 from gateway.cluster.storage.sites.agreement.leadership_records import BESIDE
 from gateway.cluster.storage.sites.changes.records import Content
 from gateway.cluster.storage.sites.ports import AgentResponse
 from gateway.cluster.wire.changes import end_of
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.pipeline.translate.payload import rfc3339
 

@@ -7,20 +7,25 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final
 
-from gateway.cluster.rejections import WriteDeniedError
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.rejections import WriteDeniedError
+from gateway.cluster.state.write_requests import (
+    WRITE_REQUESTS,
+    WriteRequest,
+    WriteResponse,
+    response_operations,
+)
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.records import Changes, changed_keys, content_of, format_key
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
-from gateway.cluster.storage.sites.agreement.store_steps import unchanged_condition
 from gateway.cluster.storage.sites.changes.records import site_of
 from gateway.cluster.storage.sites.changes.rules import ORIGINS_LEVEL
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import SiteLines
+from gateway.cluster.storage.sites.store_steps import unchanged_condition
 from gateway.cluster.wire.commands import Put
-from gateway.cluster.write_requests import WRITE_REQUESTS, WriteRequest, WriteResponse, response_operations
-from gateway.core.conflict_resolution import SPLITTING_RULES
+from gateway.core.crdt.conflict_resolution import SPLITTING_RULES
 from gateway.core.errors import GatewayError
 
 CONFIRM_TIMEOUT_S: Final = 10.0  # timeout for another site to store a write

@@ -8,7 +8,7 @@ from typing import Final
 from gateway.cluster.rule_guards import RuleLeader, decode_lead
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.leadership_records import WITNESSED, Grant, Renew, encode
-from gateway.cluster.storage.sites.agreement.store_steps import unchanged_condition
+from gateway.cluster.storage.sites.store_steps import unchanged_condition
 from gateway.cluster.wire.commands import Put
 from gateway.core.clock import Clock
 

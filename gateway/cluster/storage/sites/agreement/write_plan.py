@@ -6,9 +6,10 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
-from gateway.cluster.guards import guard_key, locked_message
-from gateway.cluster.rejections import KEPT, InvalidWriteError, WriteDeniedError
+from gateway.cluster.state.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
+from gateway.cluster.state.guards import guard_key, locked_message
+from gateway.cluster.state.rejections import KEPT, InvalidWriteError, WriteDeniedError
+from gateway.cluster.state.write_requests import WRITE_REQUESTS, WriteResponse
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import DETAILS, INTERNAL_PREFIX, VERSIONS, Details
 from gateway.cluster.storage.sites.agreement.records import (
@@ -20,9 +21,8 @@ from gateway.cluster.storage.sites.agreement.records import (
     user_key_of,
 )
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
-from gateway.cluster.storage.sites.agreement.store_steps import holds, unchanged_condition
+from gateway.cluster.storage.sites.store_steps import holds, unchanged_condition
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
-from gateway.cluster.write_requests import WRITE_REQUESTS, WriteResponse
 from gateway.core.errors import GatewayError
 
 _decode_details: Final = msgspec.msgpack.Decoder(Details).decode

@@ -8,13 +8,7 @@ from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
 
-from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.engine import Compacted
-from gateway.cluster.storage.sites.agent_store import AgentStore
-from gateway.cluster.storage.sites.agreement.store_steps import retry_until_response, unchanged_condition
-from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import Delete, Put, Transaction
-from gateway.cluster.write_requests import (
+from gateway.cluster.state.write_requests import (
     WRITE_REQUESTS,
     WRITE_RESPONSES,
     WriteRequest,
@@ -25,6 +19,12 @@ from gateway.cluster.write_requests import (
     resubmit_transaction,
     returned_response,
 )
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import Compacted
+from gateway.cluster.storage.sites.agent_store import AgentStore
+from gateway.cluster.storage.sites.store_steps import retry_until_response, unchanged_condition
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Delete, Put, Transaction
 
 CONCURRENT_WRITES_MAX: Final = 64
 RESPONSE_LIFETIME_S: Final = 600.0  # how long a response is retained for a client that retries

@@ -1,4 +1,4 @@
 """The change stream, which replicates one site's changes to the other sites of their rule.
 
-Start with `changes`; `sender` and `receiver` are the stream's two ends.
+Start with `changes`; `sending.sender` and `receiver` are the stream's two ends.
 """

@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agent_store import NotAgentError
-from gateway.cluster.storage.sites.changes import vectors, versions
 from gateway.cluster.storage.sites.changes.recorder import FIRST, ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import Content, Record, Version, digest_of
 from gateway.cluster.storage.sites.changes.rules import KeyRules
@@ -18,7 +17,8 @@ from gateway.cluster.storage.sites.changes.transactions import (
     pack_batches,
     transaction_bytes,
 )
-from gateway.cluster.storage.sites.changes.versions import Side
+from gateway.cluster.storage.sites.changes.versioning import vectors, versions
+from gateway.cluster.storage.sites.changes.versioning.versions import Side
 from gateway.cluster.wire.commands import Check, Delete, Outcome, Put
 from gateway.core.errors import GatewayError
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
-from gateway.cluster.storage.sites.changes import versions
 from gateway.cluster.storage.sites.changes.records import Content, Version
 from gateway.cluster.storage.sites.changes.rules import KeyRule
 from gateway.cluster.storage.sites.changes.twins import merge_twins
-from gateway.cluster.storage.sites.changes.versions import Side
+from gateway.cluster.storage.sites.changes.versioning import versions
+from gateway.cluster.storage.sites.changes.versioning.versions import Side
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.errors import GatewayError
 

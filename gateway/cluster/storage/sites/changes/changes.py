@@ -14,19 +14,19 @@ from gateway.cluster.storage.sites.changes.chunks import ChunkExchange, ChunkSto
 from gateway.cluster.storage.sites.changes.comparison import Compare
 from gateway.cluster.storage.sites.changes.conflicts import Conflicts, PreferYours
 from gateway.cluster.storage.sites.changes.copies import LocalCopies
-from gateway.cluster.storage.sites.changes.copy_source import CopySource, Fetch, Holds
 from gateway.cluster.storage.sites.changes.files import FileStore, KeepFilePiece
 from gateway.cluster.storage.sites.changes.messages import Changed, Greet
 from gateway.cluster.storage.sites.changes.receiver import Receiver
 from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder
-from gateway.cluster.storage.sites.changes.retired import ShareRetired
 from gateway.cluster.storage.sites.changes.retirement import AskRetiredSeen, Retirement
 from gateway.cluster.storage.sites.changes.rules import KeyRules, Rule
-from gateway.cluster.storage.sites.changes.sender import SiteSender
+from gateway.cluster.storage.sites.changes.sending.copy_source import CopySource, Fetch, Holds
+from gateway.cluster.storage.sites.changes.sending.sender import SiteSender
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.changes.stuck import warnings_of
 from gateway.cluster.storage.sites.changes.table import Entry, stream_of
 from gateway.cluster.storage.sites.changes.upkeep import REMOVALS_KEPT, Upkeep, acknowledged_positions
+from gateway.cluster.storage.sites.changes.versioning.retired import ShareRetired
 from gateway.cluster.storage.sites.ports import (
     AgentResponse,
     Backlog,

@@ -12,7 +12,6 @@ import msgspec
 
 from gateway.cluster.storage import conflicting_values
 from gateway.cluster.storage.api.conflicts import Choice, Conflict, Decision, FieldConflict, StuckChange
-from gateway.cluster.storage.sites.changes import versions
 from gateway.cluster.storage.sites.changes.chunks import locked_until_ms
 from gateway.cluster.storage.sites.changes.fields import LostField
 from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder, Pending
@@ -20,11 +19,12 @@ from gateway.cluster.storage.sites.changes.records import Content, Record, diges
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.changes.table import Entry
 from gateway.cluster.storage.sites.changes.transactions import pack_batches
+from gateway.cluster.storage.sites.changes.versioning import versions
 from gateway.cluster.storage.sites.ports import AgentResponse, SiteLines, SiteRequest, SiteUnreachableError
-from gateway.core.conflict_resolution import ELEMENT
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.crdt.conflict_resolution import ELEMENT
+from gateway.core.crdt.replica import Change
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
-from gateway.core.replica import Change
 
 TEXT_MAX: Final = 1000  # maximum number of characters of a value that are shown
 RESOLVE_TIMEOUT_S: Final = 20.0  # timeout for the site whose value wins

@@ -1,9 +1,8 @@
 """Evict this site's copy of a rule's keys when it is unused, and refetch it when it is needed.
 
 The keys and their records are removed in one transaction, so no other site sees a deletion. They are removed
-only after each site in `always_at` has confirmed that it has them all. See `gateway.cluster.evicted_copies`
-for the
-readers' side.
+only after each site in `always_at` has confirmed that it has them all. See
+`gateway.cluster.state.evicted_copies` for the readers' side.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.evicted_copies import (
+from gateway.cluster.state.evicted_copies import (
     COPIES,
     EVICTED,
     NEEDLESS,
@@ -25,13 +24,15 @@ from gateway.cluster.evicted_copies import (
     WANTED,
     evicted_prefixes,
 )
-from gateway.cluster.guards import guard_of_prefix
+from gateway.cluster.state.guards import guard_of_prefix
 from gateway.cluster.storage.copy import LAST
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.entries import DETAILS, LOCKS, versions_prefix
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
-from gateway.cluster.storage.sites.agreement.store_steps import retry_until_response, unchanged_condition
-from gateway.cluster.storage.sites.changes.copy_source import (
+from gateway.cluster.storage.sites.changes.recorder import FIRST, ChangeRecorder, Pending, pack_batches
+from gateway.cluster.storage.sites.changes.records import RECORDS, Copies, decode_copies
+from gateway.cluster.storage.sites.changes.rules import KeyRule, KeyRules
+from gateway.cluster.storage.sites.changes.sending.copy_source import (
     PAGE_KEYS,
     Fetch,
     Fetched,
@@ -39,12 +40,10 @@ from gateway.cluster.storage.sites.changes.copy_source import (
     HoldsResponse,
     KeyToConfirm,
 )
-from gateway.cluster.storage.sites.changes.recorder import FIRST, ChangeRecorder, Pending, pack_batches
-from gateway.cluster.storage.sites.changes.records import RECORDS, Copies, decode_copies
-from gateway.cluster.storage.sites.changes.rules import KeyRule, KeyRules
-from gateway.cluster.storage.sites.changes.sender import SiteSender
+from gateway.cluster.storage.sites.changes.sending.sender import SiteSender
 from gateway.cluster.storage.sites.changes.table import Entry
 from gateway.cluster.storage.sites.ports import SiteLines, SiteUnreachableError
+from gateway.cluster.storage.sites.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.errors import GatewayError

@@ -8,11 +8,11 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from gateway.cluster.storage.sites.changes import versions
 from gateway.cluster.storage.sites.changes.records import UNDATED, Version, name_choices
-from gateway.cluster.storage.sites.changes.versions import WHOLE, Side
-from gateway.core.conflict_resolution import ELEMENT, SPLITTING_RULES, is_number, is_same, overflows
-from gateway.core.replica import Change, Changes, Replica, State
+from gateway.cluster.storage.sites.changes.versioning import versions
+from gateway.cluster.storage.sites.changes.versioning.versions import WHOLE, Side
+from gateway.core.crdt.conflict_resolution import ELEMENT, SPLITTING_RULES, is_number, is_same, overflows
+from gateway.core.crdt.replica import Change, Changes, Replica, State
 
 
 class LostField(msgspec.Struct, frozen=True):

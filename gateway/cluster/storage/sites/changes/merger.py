@@ -11,10 +11,9 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.guards import guard_key
-from gateway.cluster.rejections import KEPT
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.rejections import KEPT
 from gateway.cluster.storage import conflicting_values
-from gateway.cluster.storage.sites.changes import vectors, versions
 from gateway.cluster.storage.sites.changes.arbiter import Arrival, Merged, PostponedError
 from gateway.cluster.storage.sites.changes.chunks import locked_until_ms
 from gateway.cluster.storage.sites.changes.messages import SentKey, Unit
@@ -24,11 +23,12 @@ from gateway.cluster.storage.sites.changes.rules import PLAIN, KeyRule, KeyRules
 from gateway.cluster.storage.sites.changes.stuck import blocked_reason
 from gateway.cluster.storage.sites.changes.transactions import Pending
 from gateway.cluster.storage.sites.changes.twins import are_twins
-from gateway.cluster.storage.sites.changes.versions import Side
+from gateway.cluster.storage.sites.changes.versioning import vectors, versions
+from gateway.cluster.storage.sites.changes.versioning.versions import Side
 from gateway.cluster.storage.sites.ports import SiteLines
 from gateway.cluster.wire.commands import Check, Put
 from gateway.core.clock import Clock
-from gateway.core.conflict_resolution import SPLITTING_RULES
+from gateway.core.crdt.conflict_resolution import SPLITTING_RULES
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")

@@ -13,7 +13,7 @@ from gateway.cluster.storage.sites.changes.records import Content, Version
 from gateway.cluster.storage.sites.changes.rules import RuleSummary
 from gateway.cluster.storage.sites.changes.table import Entry
 from gateway.cluster.storage.sites.ports import REQUEST_BYTES_MAX, SiteRequest
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
 BATCH_BYTES: Final = 1 << 20  # size of the keys and values in one message; the last unit may exceed it

@@ -13,13 +13,12 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.evicted_copies import COPIES
+from gateway.cluster.state.evicted_copies import COPIES
 from gateway.cluster.storage.engine import Compacted, NoAnswer
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
-from gateway.cluster.storage.sites.changes import deletions, identity, versions
+from gateway.cluster.storage.sites.changes import deletions, identity
 from gateway.cluster.storage.sites.changes.arbiter import Arbiter, LocalChange
-from gateway.cluster.storage.sites.changes.origins import Origins
 from gateway.cluster.storage.sites.changes.records import (
     IDENTITY,
     RECEIVED,
@@ -34,7 +33,6 @@ from gateway.cluster.storage.sites.changes.records import (
     digest_of,
     site_of,
 )
-from gateway.cluster.storage.sites.changes.retired import RetiredOrigins
 from gateway.cluster.storage.sites.changes.rules import PLAIN, KeyRule, KeyRules
 from gateway.cluster.storage.sites.changes.stamping import Stamper
 from gateway.cluster.storage.sites.changes.stuck import StuckKeys
@@ -45,7 +43,10 @@ from gateway.cluster.storage.sites.changes.transactions import (
     pack_batches,
     store_together,
 )
-from gateway.cluster.storage.sites.changes.versions import Side
+from gateway.cluster.storage.sites.changes.versioning import versions
+from gateway.cluster.storage.sites.changes.versioning.origins import Origins
+from gateway.cluster.storage.sites.changes.versioning.retired import RetiredOrigins
+from gateway.cluster.storage.sites.changes.versioning.versions import Side
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put, operation_error
 from gateway.core.clock import Clock

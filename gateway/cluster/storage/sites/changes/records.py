@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.storage.sites.ports import SITES
-from gateway.core.replica import Change, Changes
+from gateway.core.crdt.replica import Change, Changes
 
 RECORDS: Final = SITES + b"r/"  # followed by the key that the record describes
 RECEIVED: Final = SITES + b"heard/"  # followed by a site name; the stream positions received from it

@@ -11,12 +11,12 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.cluster.storage.sites.agent_store import NotAgentError
-from gateway.cluster.storage.sites.changes import vectors
 from gateway.cluster.storage.sites.changes.recorder import STEP, ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import REVISION, Version, site_of
 from gateway.cluster.storage.sites.changes.rules import ORIGINS_LEVEL, KeyRules
-from gateway.cluster.storage.sites.changes.sender import SiteSender
+from gateway.cluster.storage.sites.changes.sending.sender import SiteSender
 from gateway.cluster.storage.sites.changes.transactions import Pending, pack_batches
+from gateway.cluster.storage.sites.changes.versioning import vectors
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRequest
 from gateway.core.errors import GatewayError
 

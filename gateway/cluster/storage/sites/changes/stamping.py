@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import Details
 from gateway.cluster.storage.sites.changes.arbiter import Arbiter, LocalChange
-from gateway.cluster.storage.sites.changes.origins import Origins
 from gateway.cluster.storage.sites.changes.records import (
     RECORDS,
     REVISION,
@@ -21,9 +20,10 @@ from gateway.cluster.storage.sites.changes.records import (
     site_of,
 )
 from gateway.cluster.storage.sites.changes.rules import PLAIN
-from gateway.cluster.storage.sites.changes.versions import with_revision
+from gateway.cluster.storage.sites.changes.versioning.origins import Origins
+from gateway.cluster.storage.sites.changes.versioning.versions import with_revision
 from gateway.cluster.wire.changes import Change
-from gateway.core.conflict_resolution import SPLITTING_RULES
+from gateway.core.crdt.conflict_resolution import SPLITTING_RULES
 
 _details: Final = msgspec.msgpack.Decoder(Details).decode
 

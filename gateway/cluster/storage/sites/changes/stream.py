@@ -20,11 +20,11 @@ from gateway.cluster.storage.sites.changes.records import (
     name_choices,
 )
 from gateway.cluster.storage.sites.changes.rules import KeyRules
-from gateway.cluster.storage.sites.changes.sender import SiteSender
+from gateway.cluster.storage.sites.changes.sending.sender import SiteSender
 from gateway.cluster.storage.sites.changes.stuck import StuckKey
 from gateway.cluster.storage.sites.changes.table import Entry
 from gateway.cluster.storage.sites.changes.transactions import Pending
-from gateway.cluster.storage.sites.changes.versions import Side
+from gateway.cluster.storage.sites.changes.versioning.versions import Side
 from gateway.cluster.storage.sites.ports import Backlog, Urgency
 from gateway.cluster.wire.commands import Check, Delete, Outcome, Put
 from gateway.core.errors import GatewayError

@@ -9,8 +9,8 @@ import msgspec
 
 from gateway.cluster.storage.entries import Details
 from gateway.cluster.storage.sites.changes.records import Content
-from gateway.cluster.storage.sites.changes.versions import Side, covers, overrule
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.cluster.storage.sites.changes.versioning.versions import Side, covers, overrule
+from gateway.core.encoding.decoding import DECODE_ERRORS
 
 
 def merge_twins(local: Side, remote: Side) -> Side | None:

@@ -15,7 +15,7 @@ from gateway.cluster.storage.sites.changes.table import Entry
 from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.clock import Clock
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")

@@ -17,7 +17,7 @@ from gateway.cluster.storage.sites.changes.chunks import ChunkExchange
 from gateway.cluster.storage.sites.changes.recorder import STEP, ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import ACKNOWLEDGED, RECORDS
 from gateway.cluster.storage.sites.changes.rules import KeyRules
-from gateway.cluster.storage.sites.changes.sender import SiteSender
+from gateway.cluster.storage.sites.changes.sending.sender import SiteSender
 from gateway.cluster.storage.sites.changes.table import STREAMS, Entry, stream_of
 from gateway.cluster.storage.sites.changes.transactions import OPERATIONS_AT_ONCE
 from gateway.cluster.wire.commands import Delete, Put

@@ -13,11 +13,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import Details
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import Handler, SiteLines, SiteRequest
 from gateway.cluster.storage.sites.sizes import REFERENCES, stored_size
 from gateway.cluster.storage.sites.verification import messages

@@ -7,8 +7,8 @@ from typing import Final
 
 from gateway.cluster.replication.intelligent import NEVER
 from gateway.cluster.replication.rules import RuleFinder
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.entries import Details
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.send_choice import select_mode
 from gateway.cluster.wire.changes import end_of
 

@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.api.verification import (
     Cause,
     KeyDifference,
@@ -22,7 +23,6 @@ from gateway.cluster.storage.api.verification import (
     VerifyOptions,
     verdict_of,
 )
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import AgentResponse, Handler, SiteLines, SiteRequest
 from gateway.cluster.storage.sites.verification.digest_tree import DAMAGED
 from gateway.cluster.storage.sites.verification.inventory import SCANS_MAX, Inventory
@@ -36,7 +36,7 @@ from gateway.cluster.storage.sites.verification.messages import (
 from gateway.cluster.storage.sites.verification.participants import Participants
 from gateway.cluster.storage.sites.verification.rule_comparison import EXAMPLES_MAX, RuleComparison
 from gateway.cluster.storage.sites.verification.scope import SharedRules
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")

@@ -20,7 +20,7 @@ from gateway.cluster.storage.sites.wire.frames import (
     encode_frame,
 )
 from gateway.cluster.storage.sites.wire.send_queue import Outgoing, SendQueue
-from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.session import Address
 

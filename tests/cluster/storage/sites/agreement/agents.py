@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.sites.agreement.agreement import Agreement
 from gateway.cluster.storage.sites.changes.changes import Changes
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import Part
 from tests.cluster.storage.sites.plant import PlantSite
 

@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
 from gateway.cluster.embedded.agent_writes import AgentWrite
-from gateway.cluster.requests import Rejection
+from gateway.cluster.server.requests import Rejection
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.store import Store
+from gateway.cluster.state.watchers import Watchers
 from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
-from gateway.cluster.storage.sites.config import SiteRule
-from gateway.cluster.store import Store
-from gateway.cluster.watchers import Watchers
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.agents import make_agent_parts
@@ -19,7 +19,7 @@ from tests.cluster.storage.sites.combination_simulation import make_agent_parts 
 from tests.cluster.storage.sites.combinations import make_sites_section
 from tests.cluster.storage.sites.plant import Plant, PlantSite
 from tests.cluster.storage.sites.recording import management_request
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 MATCH = "orders/*"
 TWO, THREE = ["north", "south"], ["north", "south", "west"]

@@ -12,8 +12,9 @@ import asyncio
 import random
 from collections.abc import Callable, Sequence
 
-from gateway.cluster.guards import guard_key
 from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.guards import guard_key
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.sites.agreement.records import (
@@ -25,7 +26,6 @@ from gateway.cluster.storage.sites.agreement.records import (
     decode_decision,
 )
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import Part
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put, Transaction
@@ -35,7 +35,7 @@ from tests.cluster.storage.sites.agreement.fault_injection import inject_faults,
 from tests.cluster.storage.sites.agreement.histories import observe, record
 from tests.cluster.storage.sites.plant import Plant, PlantSite
 from tests.cluster.storage.sites.recording import Recorder
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 RULES = [
     SiteRule(match="two/*", at=["north", "south"], all_or_none=True),

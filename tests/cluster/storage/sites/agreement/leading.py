@@ -11,10 +11,10 @@ import random
 from collections.abc import Sequence
 
 from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agreement.agreement import Agreement
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import Part
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
@@ -22,7 +22,7 @@ from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.agreement.fault_injection import lose_sites, recover
 from tests.cluster.storage.sites.plant import Plant, PlantSite, user_keys
 from tests.cluster.storage.sites.recording import Recorder
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 RULE = SiteRule(
     match="led/*", at=["north", "south"], lead="north", take_over="automatic", witness="west", send="wait"

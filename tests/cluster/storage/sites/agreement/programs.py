@@ -9,11 +9,11 @@ from typing import Any
 
 import msgspec
 
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.store import Store
 from gateway.cluster.storage.entries import DETAILS, Details
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine, programs_engine
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.retention import Retention
-from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Put, Transaction
 from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.plant import Plant, PlantSite

@@ -8,18 +8,18 @@ from contextlib import aclosing
 import msgspec
 import pytest
 
-from gateway.cluster.rejections import WriteDeniedError
+from gateway.cluster.state.rejections import WriteDeniedError
+from gateway.cluster.state.store import Store
 from gateway.cluster.storage.sites.agreement.messages import DecideWrite, Prepare
 from gateway.cluster.storage.sites.agreement.records import PROMISES, content_of
 from gateway.cluster.storage.sites.changes.records import RECORDS, Record
-from gateway.cluster.store import Store
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.histories import record
 from tests.cluster.storage.sites.agreement.programs import BOTH, labelled_write, make_rule, running_sites
 from tests.cluster.storage.sites.plant import user_keys
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 THREE = [*BOTH, "west"]
 AGREED = {"match": "a/*", "all_or_none": True}

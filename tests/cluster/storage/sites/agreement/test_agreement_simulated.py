@@ -14,7 +14,7 @@ from gateway.cluster.storage.sites.agreement.participant import Participant
 from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteUnreachableError
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.sites.agreement.all_or_none_simulation import simulate, simulate_steps
-from tests.seeds import sample
+from tests.support.seeds import sample
 
 SEEDS = 3
 SEEDS_OF_MUTANTS = 40

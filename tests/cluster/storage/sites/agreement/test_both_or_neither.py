@@ -8,13 +8,13 @@ from contextlib import aclosing
 import msgspec
 import pytest
 
-from gateway.cluster.guards import GUARDS, GUARDS_END
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.guards import GUARDS, GUARDS_END
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, Details, Manifest
 from gateway.cluster.storage.leftover_guards import AGENT, remove_guards
 from gateway.cluster.storage.sites.agreement.records import PROMISES
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Transaction
 from gateway.core.errors import GatewayError
@@ -22,7 +22,7 @@ from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.agreement.agreement_rig import running_plant
 from tests.cluster.storage.sites.agreement.histories import record
 from tests.cluster.storage.sites.plant import Plant, user_keys
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def writer(site, **options):

@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
-from gateway.cluster.rejections import WriteDeniedError
+from gateway.cluster.state.rejections import WriteDeniedError
 from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.programs import labelled_write, make_rule, running_sites
 from tests.cluster.storage.sites.plant import user_keys
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 WAIT = {"match": "a/*", "send": "wait"}
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from gateway.cluster.leases import ENDING, Leases, request_detach
+from gateway.cluster.state.leases import ENDING, Leases, request_detach
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agreement.ended_leases import DETACHED, KEYS_AT_ONCE
@@ -16,7 +16,7 @@ from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Grant, Put, Renew, Revoke, Transaction
 from tests.cluster.storage.sites.agreement.programs import BOTH, Sites, labelled_write, running_sites
 from tests.cluster.storage.sites.plant import PlantSite, user_keys
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 NAMES = [*BOTH, "west"]
 WAIT = {"match": "a/*", "at": BOTH, "send": "wait"}

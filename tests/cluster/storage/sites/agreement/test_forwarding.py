@@ -6,18 +6,18 @@ import asyncio
 
 import pytest
 
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
 from gateway.cluster.storage.sites.agreement.forwarding import PassOn
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import SiteRejectedError
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement import histories
 from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.plant import Plant, user_keys
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 RULE = SiteRule(match="orders/*", at=["north", "south"], lead="north")
 KEY = b"orders/1"

@@ -8,7 +8,7 @@ from contextlib import suppress
 from gateway.cluster.wire.commands import Outcome
 from tests.cluster.storage.sites.agreement.agreement_rig import GatewayMember, running_plant
 from tests.cluster.storage.sites.plant import user_keys
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def test_key_is_written_at_all_sites_or_rejected() -> None:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from gateway.cluster.storage.entries import DETAILS
-from gateway.cluster.storage.set_aside import set_aside_chunks
+from gateway.cluster.storage.objects.set_aside import set_aside_chunks
 from gateway.cluster.storage.sites.agreement.leadership_records import BESIDE, FOLLOWED, Cursor, Pull, encode
 from gateway.cluster.storage.sites.changes.records import IDENTITY, Identity
 from gateway.cluster.storage.sites.ports import SiteRejectedError
@@ -32,7 +32,7 @@ from tests.cluster.storage.sites.agreement.agreement_rig import (
 from tests.cluster.storage.sites.combinations import Kind
 from tests.cluster.storage.sites.plant import user_keys
 from tests.cluster.storage.sites.recording import management_request
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 @pytest.mark.parametrize("options", [{}, {"send": "wait"}, AUTOMATIC])

@@ -7,20 +7,20 @@ import asyncio
 import msgspec
 import pytest
 
+from gateway.cluster.settings.sites import RTO_S_MIN, SiteRule
+from gateway.cluster.state.write_requests import COMMANDS
 from gateway.cluster.storage.sites.agreement.leads import Leads
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.storage.sites.agreement.witness import LEASE_S, Witness
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.config import RTO_S_MIN, SiteRule
 from gateway.cluster.wire.commands import Put
-from gateway.cluster.write_requests import COMMANDS
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement import leading
 from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.agreement.agreement_rig import GatewayMember
 from tests.cluster.storage.sites.plant import Plant, user_keys
-from tests.seeds import sample
-from tests.virtual_time import run
+from tests.support.seeds import sample
+from tests.support.virtual_time import run
 
 BY_HAND = SiteRule(match="recipes/*", at=["north", "south"], lead="north")
 

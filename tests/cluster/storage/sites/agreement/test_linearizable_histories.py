@@ -7,11 +7,11 @@ import random
 
 import pytest
 
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.sites.agreement.forwarding import WriteForwarder
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.wire.commands import Check, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement import leading
@@ -19,7 +19,7 @@ from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.agreement.fault_injection import lose_sites, recover
 from tests.cluster.storage.sites.linearizability import Porcupine
 from tests.cluster.storage.sites.plant import Plant
-from tests.virtual_time import now_ns, run
+from tests.support.virtual_time import now_ns, run
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 KEY = b"led/state"

@@ -10,11 +10,12 @@ from pathlib import Path
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.supervisor import Supervisor
+from gateway.aio.tasks.supervisor import Supervisor
 from gateway.cluster.embedded.initialise import initialise_member
 from gateway.cluster.embedded.service import EmbeddedMember
-from gateway.cluster.guards import guard_of_prefix
 from gateway.cluster.rule_guards import LEADS, RuleGuards, RuleLeader
+from gateway.cluster.settings.sites import SiteRule
+from gateway.cluster.state.guards import guard_of_prefix
 from gateway.cluster.storage import new_rules
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer
@@ -22,7 +23,6 @@ from gateway.cluster.storage.generated import error_pb2
 from gateway.cluster.storage.sites.agreement.leadership_records import encode
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.storage.sites.changes.records import IDENTITY
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.disk.filesystem import RealFileSystem
@@ -32,9 +32,9 @@ from tests.cluster.storage.objects.object_rig import expect_failure, with_member
 from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.plant import Plant, user_keys
 from tests.cluster.storage.sites.site_processes import RealSites
+from tests.support.timeouts import scaled_timeout
+from tests.support.virtual_time import run
 from tests.system.waiting import until
-from tests.timeouts import scaled_timeout
-from tests.virtual_time import run
 
 BOTH = ["north", "south"]
 NEW = "nothing was written: the rule for a/* is new"

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
+from gateway.cluster.state.write_requests import FORWARDED, WRITE_REQUESTS, decode_write
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agreement.records import (
     BEGUN,
@@ -18,14 +19,13 @@ from gateway.cluster.storage.sites.agreement.records import (
 from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.wire.commands import Put
-from gateway.cluster.write_requests import FORWARDED, WRITE_REQUESTS, decode_write
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.agreement_rig import GatewayMember
 from tests.cluster.storage.sites.agreement.histories import observe, record
 from tests.cluster.storage.sites.agreement.programs import Sites, running_sites
 from tests.cluster.storage.sites.combination_simulation import try_seed
 from tests.cluster.storage.sites.plant import user_keys
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 KEY = b"a/1"
 AGREED, STEPS, WAIT, LED = (

@@ -7,16 +7,16 @@ from contextlib import suppress
 
 import pytest
 
+from gateway.cluster.state.store import Store
 from gateway.cluster.storage.sites.agreement.records import BEGUN
 from gateway.cluster.storage.sites.changes.messages import Changed, Greet
 from gateway.cluster.storage.sites.ports import SiteUnreachableError
-from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Check, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.histories import observe
 from tests.cluster.storage.sites.agreement.programs import Sites, running_sites
 from tests.cluster.storage.sites.plant import PlantSite, user_keys
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 KEY, OTHER = b"a/1", b"a/2"
 KINDS = [True, "undo"]

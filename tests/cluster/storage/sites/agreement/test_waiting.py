@@ -13,7 +13,7 @@ from gateway.cluster.wire.commands import Check, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.waiting import parts, simulate
 from tests.cluster.storage.sites.plant import Plant, user_keys
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 
 def test_a_write_waits_until_another_site_has_it() -> None:

@@ -8,17 +8,17 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.cluster.guards import guard_key
-from gateway.cluster.rejections import InvalidWriteError, WriteDeniedError
+from gateway.cluster.state.guards import guard_key
+from gateway.cluster.state.rejections import InvalidWriteError, WriteDeniedError
 from gateway.cluster.storage.engine import WriteIdentity
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Revoke, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.programs import BOTH, labelled_write, make_rule, running_sites
 from tests.cluster.storage.sites.plant import user_keys
-from tests.cluster.storage.sites.policy_sites import pass_time
+from tests.cluster.storage.sites.policies.policy_sites import pass_time
 from tests.cluster.storage.sites.site_processes import RealSites
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 KEPT = r"a/1 is locked: kept until .* by the rule a/\*"
 KINDS = {

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import random
 
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
-from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.agents import make_agent_parts
@@ -15,7 +15,7 @@ from tests.cluster.storage.sites.agreement.fault_injection import inject_faults
 from tests.cluster.storage.sites.invariants import check
 from tests.cluster.storage.sites.plant import Plant
 from tests.cluster.storage.sites.recording import Recorder
-from tests.virtual_time import run
+from tests.support.virtual_time import run
 
 RULES = [
     SiteRule(match="alarms/*", at=["north", "south"], send="wait"),

@@ -1,0 +1,4 @@
+"""Removes a patient's identity from an object.
+
+Start with `deidentification`.
+"""

@@ -1,0 +1,4 @@
+"""The master, which reads devices and sends commands.
+
+Start with `driver`.
+"""

@@ -1,0 +1,259 @@
+"""Sends controls to outstations (direct, select-before-operate or unacknowledged) and interprets the
+responses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final, NamedTuple, TypeAlias
+
+import msgspec
+
+from drivers.dnp3.control import CAUSES, NATIVE_PREFIX, STATUS_FAILURES, Output, build_control, output_value
+from drivers.dnp3.point_address import FAMILIES
+from drivers.dnp3.polling.intake import Intake
+from drivers.dnp3.polling.rejections import describe_rejected_control, status_hint
+from drivers.dnp3.wire import requests
+from drivers.dnp3.wire.controls import statuses
+from drivers.dnp3.wire.events import Event, Failed, ResponseComplete, Sent
+from drivers.dnp3.wire.master import MasterSession, Request
+from drivers.dnp3.wire.objects import Objects
+from drivers.dnp3.wire.terms import Function, Status
+from gateway.core.clock import Clock
+from gateway.core.command import Command, CommandResult, Operation, Outcome, RefusalCause
+from gateway.core.pair.late_inhibition import inhibition_check
+from gateway.core.point import Value
+from gateway.core.point_kind import DOUBLE_OFF, DOUBLE_ON
+from gateway.kit.writes.commands import CommandExecutor, DeviceCommands, command_bounds
+from gateway.kit.writes.read_back import ReadBack
+
+# Limit (DNP3): Commands in progress at one outstation.
+# Beyond: The command waits. CLOSE, TRIP, pulses and selections are rejected.
+COMMANDS_MAX: Final = 16  # in progress per outstation
+COMMANDS, SELECTIONS = command_bounds("dnp3", "outstations")
+
+
+class Mode(enum.Enum):
+    """The control mode of an output."""
+
+    DIRECT = "direct"
+    SELECT = "sbo"
+    UNANSWERED = "direct_no_ack"
+
+
+class ReadBackPoint(NamedTuple):
+    """The point that confirms that a command was executed."""
+
+    column: int
+    points: Objects  # object header to read it
+    is_double: bool  # double-bit point: on is 2 and off is 1
+    within_ns: int
+
+
+class Target(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings for writing one tag."""
+
+    device: str
+    output: Output
+    mode: Mode = Mode.DIRECT
+    is_repeatable: bool = True  # as in `PointTraits`
+    timeout_ns: int = 10_000_000_000
+    read_back: ReadBackPoint | None = None
+
+
+class CommandChannel(NamedTuple):
+    """The session and intake through which one outstation is commanded."""
+
+    session: MasterSession
+    intake: Intake
+
+
+class _PendingRequest:
+    """A command's pending request. It serves as the request token in the session."""
+
+    __slots__ = ("end",)
+
+    def __init__(self) -> None:
+        self.end: asyncio.Future[Event] = asyncio.get_running_loop().create_future()
+
+
+class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
+    """The commands of one link.
+
+    The driver passes it every response. A selection is represented by its SELECT request.
+    """
+
+    def __init__(self, *, ways: Mapping[str, CommandChannel], clock: Clock, wake: Callable[[], None]) -> None:
+        """`ways` holds the channel of each device. `wake()` is called when there is a request to send."""
+        self._channels: Final = dict(ways)
+        self._clock: Final = clock
+        self._wake: Final = wake
+
+    # Events from the driver
+
+    def on_response(self, event: ResponseComplete) -> None:
+        """Complete the request that a response belongs to, if it is a command's."""
+        _end(event.token, event)
+
+    def on_failure(self, event: Failed) -> None:
+        """Complete a request that got no response."""
+        _end(event.token, event)
+
+    def sent(self, event: Event) -> None:
+        """Complete a request that expects no response, once it has been sent."""
+        if isinstance(event, Sent):
+            _end(event.token, event)
+
+    # DeviceCommands
+
+    def objection(self, target: Target, value: Value) -> str:
+        """Return why the value cannot be written to the output, or an empty string if it can."""
+        try:
+            build_control(target.output, value)
+        except ValueError as error:
+            return str(error)
+        return ""
+
+    def action_objection(self, target: Target, command: Command) -> str:
+        """Return why the command's pulse cannot be sent exactly, or an empty string if it can."""
+        if command.action.operation is Operation.PULSE:
+            try:
+                build_control(target.output, command.value, command.action)
+            except ValueError as error:
+                return str(error)
+        return ""
+
+    def waits(self, target: Target) -> bool:
+        """Return whether the command waits for a free slot. Switchgear must not move late."""
+        return target.is_repeatable and super().waits(target)
+
+    def rounded(self, target: Target, value: Value) -> Value:
+        """Return the value rounded to the output's precision."""
+        return output_value(target.output, value)
+
+    def needs_selection(self, target: Target) -> bool:
+        """Return whether the tag is configured for select-before-operate."""
+        return target.mode is Mode.SELECT
+
+    async def select(self, command: Command, target: Target) -> _PendingRequest | CommandResult | None:
+        """Send a SELECT and return the selection or the failure. Return None for a directly operated tag."""
+        if target.mode is not Mode.SELECT:
+            return None
+        control, pending = build_control(target.output, command.value, command.action), _PendingRequest()
+        return await self._request(command, target, requests.select(control), control, pending) or pending
+
+    async def operate(
+        self, command: Command, target: Target, selection: _PendingRequest | None
+    ) -> CommandResult | None:
+        """Operate the output. Return None on success, otherwise the failure."""
+        control = build_control(target.output, command.value, command.action)
+        if selection is not None:
+            request = requests.operate(control, selection=selection)
+        elif target.mode is Mode.UNANSWERED:
+            request = requests.direct_operate_no_ack(control)
+        else:
+            request = requests.direct_operate(control)
+        failure = await self._request(command, target, request, control, _PendingRequest())
+        if failure is None and target.mode is Mode.UNANSWERED and target.read_back is None:
+            return command.result(Outcome.UNKNOWN, "sent without acknowledgement: the result is unknown")
+        return failure
+
+    def forget(self, target: Target, selection: _PendingRequest) -> None:
+        """Release a selection.
+
+        DNP3 has no deselect request: the next request cancels it at the outstation.
+        """
+        self._channels[target.device].session.release(selection)
+        self._wake()
+
+    def read_back(self, target: Target, value: Value) -> ReadBack | None:
+        """Return how to verify a write: wait for an event of the feedback point, then read it, since no
+        change means no event.
+        """
+        feedback = target.read_back
+        if feedback is None:
+            return None
+        return ReadBack(
+            watches=self._channels[target.device].intake.gathered.watches,
+            column=feedback.column,
+            expected=(DOUBLE_ON if value else DOUBLE_OFF)
+            if feedback.is_double
+            else self.rounded(target, value),
+            within_ns=feedback.within_ns,
+            ask=partial(self._read, target.device, feedback.points),
+            waits_first=True,
+        )
+
+    # Helpers
+
+    def _read(self, device: str, points: Objects) -> None:
+        session = self._channels[device].session
+        if session.is_connected and session.capacity() > 0:
+            session.submit(requests.read(points), token=None, urgent=True)
+            self._wake()
+
+    async def _request(
+        self, command: Command, target: Target, request: Request, control: Objects, pending: _PendingRequest
+    ) -> CommandResult | None:
+        """Send a request and wait for its result. Return None on success or if no response is expected."""
+        session = self._channels[target.device].session
+        left_ns = min(command.deadline_monotonic_ns - self._clock.monotonic_ns(), target.timeout_ns)
+        if left_ns <= 0:
+            return command.result(Outcome.EXPIRED, "expired before it was sent")
+        if not session.is_connected:
+            reason = f"the link to {target.device} went down before it was sent"
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE)
+        if session.capacity() <= 0:
+            reason = f"too many requests are already queued for {target.device}"
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
+        request = msgspec.structs.replace(request, is_withdrawn=inhibition_check(command))
+        session.submit(request, token=pending, urgent=True)
+        self._wake()
+        done, _ = await asyncio.wait([pending.end], timeout=left_ns / 1e9)
+        if not done:
+            if session.withdraw(pending):
+                return command.result(Outcome.EXPIRED, "expired in the queue and was not sent")
+            return command.result(Outcome.UNKNOWN, "sent, but the response timed out")
+        event = pending.end.result()
+        if isinstance(event, ResponseComplete):
+            return _result_of_response(command, request, control, event)
+        if isinstance(event, Failed):
+            outcome = Outcome.UNKNOWN if event.sent else Outcome.REJECTED
+            return command.result(
+                outcome, f"sent, then failed: {event.reason}" if event.sent else event.reason
+            )
+        return None
+
+
+def _end(token: object, event: Event) -> None:
+    if isinstance(token, _PendingRequest) and not token.end.done():
+        token.end.set_result(event)
+
+
+def _result_of_response(
+    command: Command, request: Request, control: Objects, response: ResponseComplete
+) -> CommandResult | None:
+    """Convert a control response to a failure result, or None for success."""
+    echoed, is_binary = statuses([control], response.objects), control.group == FAMILIES["bo"].command
+    if echoed is not None and echoed[0] is not Status.SUCCESS:
+        outcome, description = STATUS_FAILURES[echoed[0]]
+        if request.function == Function.SELECT:  # a failed SELECT never changes an output
+            outcome = Outcome.REJECTED
+        hint = status_hint(echoed[0], request.function, is_binary=is_binary)
+        reason = f"{description} ({echoed[0].name})" + (f"; {hint}" if hint else "")
+        failure = command.result(outcome, reason, cause=CAUSES.get(echoed[0], RefusalCause.DEVICE))
+        return msgspec.structs.replace(failure, native=f"{NATIVE_PREFIX}{echoed[0].name}")
+    if response.rejection:
+        reason = describe_rejected_control(request.function, response.rejection, is_binary=is_binary)
+        if echoed is not None and request.function != Function.SELECT:
+            return command.result(Outcome.UNKNOWN, f"the control has the status SUCCESS, but: {reason}")
+        return command.result(Outcome.REJECTED, reason, cause=RefusalCause.DEVICE)
+    if echoed is None:
+        return command.result(Outcome.UNKNOWN, "the outstation's response does not echo the request")
+    return None
+
+
+Executor: TypeAlias = CommandExecutor[Target, _PendingRequest]

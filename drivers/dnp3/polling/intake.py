@@ -1,0 +1,190 @@
+"""Converts the objects that one outstation reports into values of its tags."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from drivers.dnp3.point_address import FAMILIES, FAMILY_OF, Family, PointAddress
+from drivers.dnp3.polling.reading import read_values
+from drivers.dnp3.timestamps import UNSYNCHRONISED_TIME, times_ns
+from drivers.dnp3.wire.objects import Objects
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Cause
+from gateway.core.limit import Limit
+from gateway.core.point import Layout, Value, ValueType
+from gateway.core.quality import Quality
+from gateway.kit.event_batcher import EventBatcher, each, select_rows
+from gateway.kit.unmapped_points import UnmappedPoints
+
+_NO_NUMBERS: Final = frozenset({"bi", "dbi", "bo", "boc", "ctr", "fctr"})
+
+_COMMANDED: Final = ("boc", "aoc")
+_NOT_TEXT: Final = q.BAD | q.INVALID
+
+
+class QualityMark(msgspec.Struct, frozen=True):
+    """A quality limit for some points, by point type. Bad points lose their value; others keep it."""
+
+    places: Mapping[str, Collection[int]]
+    quality: Quality
+
+
+class Intake:
+    """Converts one outstation's objects.
+
+    Pass them to `add`, then read the values in order from `gathered`.
+    """
+
+    def __init__(
+        self,
+        *,
+        layout: Layout,
+        places: Mapping[str, Mapping[int, int]],
+        limits: Mapping[int, Limit] | None = None,
+        deadbands: Sequence[float] = (),
+        own_types: Mapping[int, ValueType] | None = None,
+    ) -> None:
+        """`places` maps each point type to its indexes and their layout columns.
+
+        `deadbands`, by column, limit the reports of cyclically polled values.
+        `own_types`, by column, override the default value type of analog points and strings.
+        """
+        lasting = [column for key in _COMMANDED for column in places.get(key, {}).values()]
+        self.gathered: Final = EventBatcher(layout, limits=limits, deadbands=deadbands, lasting=lasting)
+        self.unmapped: Final = UnmappedPoints(layout.device)
+        self.places: Final = {family.key: dict(places.get(family.key, {})) for family in FAMILIES.values()}
+        self.outputs: Final = {  # by tag
+            layout.points[column].tag: PointAddress(family, index)
+            for family in FAMILIES.values()
+            if family.command
+            for index, column in self.places[family.key].items()
+        }
+        self._own_types: Final = dict(own_types or {})
+
+    def add(
+        self,
+        objects: Objects,
+        *,
+        cause: Cause,
+        has_time: bool,
+        received_ns: int,
+        monotonic_ns: int,
+        dated_from_ns: int = 0,
+    ) -> None:
+        """Add the values of one object header.
+
+        Unmapped points are recorded, and non-value objects are ignored.
+
+        `cause` applies to static values only. `has_time` is true if the outstation's clock is currently
+        valid. `dated_from_ns` is when it became valid; earlier timestamps are unreliable.
+        """
+        family = FAMILY_OF.get(objects.group)
+        if family is None or not objects.columns or not objects.fields:
+            return
+        cause = Cause.EVENT if objects.group == family.events else cause
+        self.gathered.begin(cause, received_ns=received_ns, monotonic_ns=monotonic_ns)
+        columns = [*map(self.places[family.key].get, objects.indexes)]
+        read = read_values(family, objects)
+        values = self._convert_values(family, read.values, columns)
+        count = len(columns)
+        quality, native = each(read.quality, count), each(read.native, count)
+        if family.key not in _NO_NUMBERS and family.value_type is not ValueType.FLOAT:
+            pairs_of_text = zip(values, quality, strict=True)
+            quality = [_NOT_TEXT if text is None and not old & q.BAD else old for text, old in pairs_of_text]
+        times = _times(objects) or [None] * count
+        if None in columns:
+            pairs = zip(objects.indexes, columns, strict=True)
+            self.unmapped.record([index for index, column in pairs if column is None], family.key)
+        if None in columns or cause is Cause.CYCLIC:
+            rows = self._rows_to_keep(columns, values, quality, cause)
+            columns, values, quality = (
+                select_rows(columns, rows),
+                select_rows(values, rows),
+                select_rows(quality, rows),
+            )
+            native, times = select_rows(native, rows), select_rows(times, rows)
+        self.gathered.add(
+            columns,  # type: ignore[arg-type]  # None was filtered out
+            values=values,
+            quality=quality,
+            native=native,
+            times=times,
+            doubts=_time_qualities(objects, times, has_time=has_time, dated_from_ns=dated_from_ns),
+        )
+
+    def mark(self, mark: QualityMark, *, received_ns: int, monotonic_ns: int) -> None:
+        """Lower the quality of points whose values were missing or unreadable."""
+        columns = [
+            column
+            for key, indexes in mark.places.items()
+            for index, column in self.places[key].items()
+            if index in indexes
+        ]
+        self.gathered.begin(Cause.INTEGRITY, received_ns=received_ns, monotonic_ns=monotonic_ns)
+        self.gathered.mark(columns, mark.quality)
+
+    def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
+        """Return a batch that marks all points as lost, because the outstation is unreachable."""
+        return self.gathered.lost(received_ns=received_ns, monotonic_ns=monotonic_ns)
+
+    def _rows_to_keep(
+        self, columns: Sequence[int | None], values: Sequence[Value], quality: Sequence[Quality], cause: Cause
+    ) -> list[int]:
+        """Return the rows to pass on: those of mapped points, and for cyclic polls only those
+        that changed.
+        """
+        if cause is Cause.CYCLIC:
+            return self.gathered.changed_rows(columns, values, quality)
+        return [row for row, column in enumerate(columns) if column is not None]
+
+    def _convert_values(
+        self, family: Family, values: Sequence[Value], columns: Sequence[int | None]
+    ) -> Sequence[Value]:
+        """Convert values to their tags' types.
+
+        By default, analog values become floats and octet strings text.
+        """
+        if family.key in _NO_NUMBERS:
+            return values
+        converted: list[Value] = list(values)
+        if family.value_type is not ValueType.FLOAT:
+            converted = [_text(value) for value in values]
+        elif int in set(map(type, values)):
+            converted = [float(value) if isinstance(value, int) else value for value in values]
+        if self._own_types:
+            for row, column in enumerate(columns):
+                if column in self._own_types and values[row] is not None:
+                    is_integer = self._own_types[column] is ValueType.INT
+                    converted[row] = round(values[row]) if is_integer else values[row]  # type: ignore[arg-type]  # as above
+        return converted
+
+
+def _times(objects: Objects) -> list[int | None]:
+    """Return the source timestamps, or an empty list if the objects have none."""
+    times_ms = objects.times_ms()
+    return [] if times_ms is None else times_ns(times_ms)
+
+
+def _time_qualities(
+    objects: Objects, times: Sequence[int | None], *, has_time: bool, dated_from_ns: int
+) -> Sequence[Quality]:
+    """Return the quality of each timestamp.
+
+    A missing one is good, because the gateway's time is used instead.
+    """
+    if not has_time or (objects.common is not None and not objects.common.synchronized):
+        return [q.GOOD if time is None else UNSYNCHRONISED_TIME for time in times]
+    if dated_from_ns:
+        return [q.GOOD if time is None or time >= dated_from_ns else UNSYNCHRONISED_TIME for time in times]
+    return (q.GOOD,) * len(times)
+
+
+def _text(value: Value) -> Value:
+    """Decode an octet string; None if it is not UTF-8."""
+    try:
+        return value.rstrip(b"\0").decode() if isinstance(value, bytes) else value
+    except UnicodeDecodeError:
+        return None

@@ -1,0 +1,104 @@
+"""Builds the read tasks for an outstation: integrity polls, event polls, range reads and counter freezes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from drivers.dnp3.point_address import PointAddress
+from drivers.dnp3.polling.missing import MissingPoints
+from drivers.dnp3.polling.task import Task, Tasks
+from drivers.dnp3.wire import objects as codec
+from drivers.dnp3.wire import requests
+from drivers.dnp3.wire.events import ResponseComplete
+from drivers.dnp3.wire.master import MasterSession, Request
+from drivers.dnp3.wire.objects import Objects
+from drivers.dnp3.wire.terms import Indications
+from gateway.core.batch import Cause
+from gateway.kit.device_health import DeviceHealth
+
+_FROZEN_COUNTERS: Final = 21
+_OUTPUTS_PER_READ: Final = 32  # the request fits the smallest fragment that an outstation must accept
+
+
+class Reads:
+    """The factory for one outstation's read tasks."""
+
+    def __init__(
+        self, session: MasterSession, tasks: Tasks, points: MissingPoints, health: DeviceHealth
+    ) -> None:
+        self._health: Final = health
+        self._session: Final = session
+        self._tasks: Final = tasks
+        self._points: Final = points
+        self._classes: set[int] = set()  # classes with an event poll due
+        self._written: dict[PointAddress, None] = {}  # outputs with a read due, oldest first
+
+    def clear_due_classes(self) -> None:
+        """Clear the due event classes, after a restart or a rejected poll."""
+        self._classes.clear()
+
+    def everything(self) -> Task:
+        """Return an integrity poll task, which reads all events and all values."""
+        points = self._points.everything()
+
+        def make() -> Request:
+            points.reset()
+            self._health.scan_count += 1
+            self._classes.clear()
+            return requests.integrity()
+
+        def done(_response: ResponseComplete) -> None:
+            self._session.mark_handled(Indications.EVENTS_LOST)
+
+        return Task("integrity poll", make, done=done, cause=Cause.INTEGRITY, points=points)
+
+    def events(self, classes: Collection[int]) -> Task:
+        """Return a task that polls the events of these classes and of any others that are due."""
+        self._classes.update(classes)
+        polled: set[int] = set()
+
+        def make() -> Request | None:
+            polled.update(self._classes)
+            return requests.events(*sorted(self._classes)) if self._classes else None
+
+        def done(_response: ResponseComplete) -> None:
+            self._classes -= polled  # they stay due until a response arrives
+
+        return Task("event poll", make, done=done)
+
+    def points(self, name: str, header: Objects) -> Task:
+        """Return a task that reads the values of a point range."""
+        points = self._points.within(header)
+
+        def make() -> Request:
+            points.reset()
+            return requests.read(header)
+
+        return Task(name, make, cause=Cause.CYCLIC, points=points)
+
+    def written(self, outputs: Iterable[PointAddress]) -> Task:
+        """Return a task that reads the status of these outputs and of any others that are due."""
+        readable = [at for at in outputs if self._points.is_readable(at.family.key, at.index)]
+        self._written.update(dict.fromkeys(readable))
+
+        def make() -> Request | None:
+            due = list(self._written)
+            self._written = dict.fromkeys(due[_OUTPUTS_PER_READ:])
+            headers = [codec.span(at.family.static, at.index, at.index) for at in due[:_OUTPUTS_PER_READ]]
+            return requests.read(*headers) if headers else None
+
+        def done(_response: ResponseComplete) -> None:
+            if self._written:
+                self._tasks.add(self.written(()))
+
+        return Task("written outputs", make, done=done, is_optional=True)
+
+    def freeze(self, *, clear: bool) -> Task:
+        """Return a task that freezes the counters and then reads the frozen values."""
+
+        def frozen(_response: ResponseComplete) -> None:
+            everything = codec.all_points(_FROZEN_COUNTERS)
+            self._tasks.put_first(Task("frozen counters", lambda: requests.read(everything)))
+
+        return Task("freeze", lambda: requests.freeze(clear=clear), done=frozen)

@@ -1,0 +1,4 @@
+"""The server, which offers tags to other systems.
+
+Start with `server`.
+"""

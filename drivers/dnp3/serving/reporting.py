@@ -1,0 +1,343 @@
+"""Converts journal entries into DNP3 events of one class and fills one master's event buffer.
+
+An entry is acknowledged once the master has confirmed all its events. A class that the master does not poll
+fills its buffer and then waits on disk, without blocking the other classes.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
+from operator import itemgetter
+from types import MappingProxyType
+from typing import Any, Final, NamedTuple, TypeAlias
+
+import msgspec
+
+from drivers.dnp3.serving.blocks import Block, split_into_blocks
+from drivers.dnp3.serving.served_point import ServedPoint
+from drivers.dnp3.timestamps import time_ms
+from drivers.dnp3.wire.event_buffer import EventBuffer, Events
+from drivers.dnp3.wire.terms import Flag
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Kind
+from gateway.core.bounded import Bound, Level
+from gateway.core.health.accounting import DropReason
+from gateway.core.point import Layout
+from gateway.core.quality import Quality
+from gateway.pipeline.flow.addressed_layout import AddressedLayout
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.reporting.batch_rows import columns_of
+
+WINDOW: Final = 1000  # events in memory per class and master; the rest stay in the journal
+EVENTS: Final = Bound(
+    noun="dnp3_outstation_events",
+    unit="events",
+    what="unconfirmed events of one class in memory",
+    beyond="further events wait in the journal",
+    lost="",
+    labels=("server", "taker"),
+    holds=("Reporter._pending",),
+)
+EventsOf: TypeAlias = Callable[[Layout], Mapping[int, tuple[ServedPoint, ...]]]
+"""A function that maps a layout's columns to served points.
+
+The journal may hold layouts from earlier configurations.
+"""
+
+_BINARY: Final = frozenset({2, 4})
+_RELATIVE: Final = 3  # relative-time variation, which can flag an unsynchronised clock
+_UNTIMED: Final = MappingProxyType(
+    {
+        (2, 2): 1, (2, 3): 1, (4, 2): 1, (4, 3): 1, (11, 2): 1,
+        (22, 5): 1, (22, 6): 2, (23, 5): 1, (23, 6): 2,
+        (32, 3): 1, (32, 4): 2, (32, 7): 5, (32, 8): 6, (33, 3): 1, (33, 4): 2, (33, 7): 5, (33, 8): 6,
+        (42, 3): 1, (42, 4): 2, (42, 7): 5, (42, 8): 6,
+    }
+)  # fmt: skip
+"""The untimed variation for each timed (group, variation), used when the time is unknown."""
+_STEP_NS: Final = (
+    1_000_000_000  # a larger change between the wall and monotonic clocks means that the clock was set
+)
+
+
+class MastersTime(msgspec.Struct, frozen=True):
+    """The time that a master wrote, used while the gateway's clock is not synchronised."""
+
+    said_ns: int  # the master's time, since 1970
+    wall_ns: int  # the gateway's wall clock at that moment
+    at_ns: int  # monotonic
+
+    def to_master_time(self, wall_ns: int, monotonic_ns: int) -> int | None:
+        """Convert a gateway timestamp to the master's clock.
+
+        Return None if the gateway's clock was stepped or restarted since.
+        """
+        step_ns = (wall_ns - monotonic_ns) - (self.wall_ns - self.at_ns)
+        return None if abs(step_ns) > _STEP_NS else self.said_ns + monotonic_ns - self.at_ns
+
+
+class _PendingEvents(NamedTuple):
+    events: Events
+    event_class: int
+    only_last: bool  # if set, `events` holds a single event
+
+
+class Reporter:
+    """Reports the events of one configured class to one master, which may have reassigned some points to
+    other classes.
+    """
+
+    def __init__(
+        self,
+        event_class: int,
+        buffer: EventBuffer,
+        *,
+        events_of: EventsOf,
+        class_of: Callable[[ServedPoint], int],
+        deadband_of: Callable[[ServedPoint], float],
+        changes: Callable[[], int],
+        now_ns: Callable[[], int],
+        wake: Callable[[], None],
+    ) -> None:
+        """`class_of` returns a point's class, or 0 for no events.
+
+        `changes()` returns a counter that changes whenever `class_of` or `deadband_of` does. `wake()` is
+        called when `fill` may have new events.
+        """
+        self.feed: Final = DeliveryQueue(wake)
+        self.masters_time: MastersTime | None = None
+        self._class: Final = event_class
+        self._buffer: Final = buffer
+        self._events_of: Final = events_of
+        self._class_of: Final = class_of
+        self._deadband_of: Final = deadband_of
+        self._changes: Final = changes
+        self._now_ns: Final = now_ns
+        self._pending: deque[_PendingEvents] = deque()  # remaining events of the current entry
+        # last reported (value, flags) of points with a deadband
+        self._last: dict[ServedPoint, tuple[object, int]] = {}
+        # cached for the last batch of each layout
+        self._blocks: dict[Layout, tuple[tuple[int, ...] | None, tuple[Block, ...]]] = {}
+        self._seen = changes()
+        self._served_columns: Final[dict[Layout, frozenset[int]]] = {}
+        self._lost = 0
+
+    def level(self, consumer: str) -> Level:
+        """Return the number of events in memory."""
+        pending = sum(len(item.events.points) for item in self._pending)
+        depth = WINDOW - self._buffer.capacity(self._class) + pending
+        return EVENTS.at(depth, WINDOW, 0, consumer)
+
+    def load(self) -> None:
+        """Preload the buffer while the master is offline, and leave the remaining events on disk."""
+        if may_preload := all(outbox.may_preload for outbox in self.feed.outboxes()):
+            self.fill()
+        if not may_preload or self._pending or self._buffer.capacity(self._class) <= 0:
+            self.feed.offline()
+
+    def fill(self) -> None:
+        """Move events from the journal into the buffer until it is full."""
+        buffer, number = self._buffer, self._class
+        if (lost := self.feed.lost) != self._lost:
+            if lost > self._lost:
+                buffer.record_loss(number)
+            self._lost = lost
+        now_ns = self._now_ns()
+        while True:
+            if not self._pending:
+                entry = self.feed.take() if buffer.capacity(number) > 0 else None
+                if entry is None:
+                    break
+                self._queue_entry(entry)
+                continue
+            events, event_class, only_last = self._pending.popleft()
+            free = buffer.capacity(event_class)
+            if free < len(events.points):
+                self._pending.appendleft(_PendingEvents(events.part(max(0, free)), event_class, only_last))
+                if free <= 0:
+                    break
+                events = events.part(0, free)
+                _entry(events).waiting += 1  # for the remainder
+            if only_last:
+                release_events(buffer.replace(event_class, events, now_ns), DropReason.THINNED)
+            else:
+                buffer.add(event_class, (events,), now_ns)
+        if self._pending or self.feed.is_behind or self.feed.window:
+            buffer.elsewhere.add(number)
+        else:
+            buffer.elsewhere.discard(number)
+
+    def _queue_entry(self, entry: Entry) -> None:
+        """Queue the events of an entry. An entry that yields no events is finished immediately."""
+        if entry.is_historical and not self._serves_all(entry.batch):
+            entry.drop_part(DropReason.NOT_CONFIGURED)
+        pending = list(self._events_of_entry(entry))
+        self._pending += pending
+        entry.waiting = len(pending) + 1
+        release_events((entry,))
+
+    def _serves_all(self, batch: Batch) -> bool:
+        """Return whether each value, possibly of an earlier configuration, has a point in this class."""
+        columns = self._served_columns.get(batch.layout)
+        if columns is None:
+            columns = self._served_columns[batch.layout] = frozenset(
+                column
+                for column, points in self._events_of(batch.layout).items()
+                if any(self._reports(point, batch.layout) for point in points)
+            )
+        return columns.issuperset(columns_of(batch))
+
+    def _reports(self, point: ServedPoint, layout: Layout) -> bool:
+        """Return whether a point's events come from this feed. Earlier ones do after a change of class."""
+        return point.event_class == self._class or isinstance(layout, AddressedLayout)
+
+    def _events_of_entry(self, entry: Entry) -> Iterator[_PendingEvents]:
+        batch = entry.batch
+        if not batch.values:
+            return
+        has_common_time = not isinstance(batch.source_time_ns, tuple) and not isinstance(
+            batch.time_quality, tuple
+        )
+        time_ms, time_quality = self._event_time(batch, 0)
+        for block in self._blocks_of(batch):
+            flags, values = block.flags_and_values(batch)
+            positions = self._changed_positions(batch, block, flags)
+            group, variation = block.first.family.events, block.first.event_variation
+            if not positions:
+                continue
+            if has_common_time and variation:
+                kind = _variation_for_time(group, variation, time_quality)
+                points: Sequence[int] = block.points
+                if len(positions) < len(points):
+                    points, flags, values = (
+                        [column[at] for at in positions] for column in (points, flags, values)
+                    )
+                times = (time_ms,) * len(positions)
+                produced = [Events(group, kind[0], points, flags, values, times, entry, kind[1])]
+            else:
+                produced = list(self._individual_events(entry, block, flags, values, positions))
+            if block.first.only_last:
+                produced = [
+                    events.part(at, at + 1) for events in produced for at in range(len(events.points))
+                ]
+            for events in produced:
+                yield _PendingEvents(events, block.event_class, block.first.only_last)
+
+    def _changed_positions(self, batch: Batch, block: Block, flags: Sequence[int]) -> Sequence[int]:
+        """Return the positions in a block that generate an event: all, except those within their deadband."""
+        if block.deadbands is None:
+            return range(len(block.rows))
+        rows = enumerate(zip(block.shown, block.rows, flags, block.deadbands, strict=True))
+        return [
+            position
+            for position, (served, row, point_flags, deadband) in rows
+            if not deadband or self._has_moved(served, batch.values[row], point_flags, deadband)
+        ]
+
+    def _individual_events(
+        self,
+        entry: Entry,
+        block: Block,
+        flags: Sequence[int],
+        values: Sequence[Any],
+        positions: Sequence[int],
+    ) -> Iterator[Events]:
+        """Yield events that have individual timestamps, or are strings of varying length."""
+        batch, group = entry.batch, block.first.family.events
+        produced = []
+        for position in positions:
+            served, value = block.shown[position], values[position]
+            variation = served.event_variation
+            if not variation:
+                if not flags[position] & Flag.ONLINE:
+                    continue  # skip: strings have no flags to mark them offline
+                variation = len(value)
+            time_ms, time_quality = self._event_time(batch, block.rows[position])
+            kind = _variation_for_time(group, variation, time_quality)
+            produced.append((kind, served.index, flags[position], value, time_ms))
+        for (variation, is_synchronized), alike in groupby(produced, key=itemgetter(0)):
+            _, points, own_flags, own_values, times = zip(*alike, strict=True)
+            yield Events(group, variation, points, own_flags, own_values, times, entry, is_synchronized)
+
+    def _blocks_of(self, batch: Batch) -> tuple[Block, ...]:
+        """Return the blocks of a batch, cached while the layout's batches have the same columns."""
+        if (changes := self._changes()) != self._seen:
+            self._seen = changes
+            self._blocks.clear()
+            self._last = {served: last for served, last in self._last.items() if self._deadband_of(served)}
+        columns, blocks = self._blocks.get(batch.layout, ((), ()))
+        if columns != batch.columns:
+            blocks = split_into_blocks(
+                self._events_of(batch.layout),
+                range(len(batch.values)) if batch.columns is None else batch.columns,
+                class_of=lambda served: self._class_of(served) if self._reports(served, batch.layout) else 0,
+                deadband_of=self._deadband_of,
+            )
+            self._blocks[batch.layout] = (batch.columns, blocks)
+        return blocks
+
+    def _has_moved(self, served: ServedPoint, value: object, flags: int, deadband: float) -> bool:
+        last, last_flags = self._last.get(served, (None, -1))
+        if (
+            flags == last_flags
+            and isinstance(value, int | float)
+            and isinstance(last, int | float)
+            and abs(value - last) <= deadband
+        ):
+            return False
+        self._last[served] = (value, flags)
+        return True
+
+    def _event_time(self, batch: Batch, row: int) -> tuple[int, Quality]:
+        """Return a value's event time in ms and the quality of that time.
+
+        Without a source timestamp, a polled value gets the time it was read, and an event the time it was
+        received.
+        """
+        times, quality = batch.source_time_ns, batch.time_quality
+        source_ns = times[row] if isinstance(times, tuple) else times
+        time_quality = quality[row] if isinstance(quality, tuple) else quality
+        time_ns = batch.time_ns(source_ns)
+        if source_ns is not None or time_quality & q.DATED_LATER:
+            return time_ms(time_ns), time_quality
+        if self.masters_time is not None and time_quality & q.CLOCK_NOT_SYNCHRONISED:
+            corrected = self.masters_time.to_master_time(time_ns, batch.monotonic_ns)
+            if corrected is not None:
+                return time_ms(corrected), q.GOOD
+        quality = (
+            time_quality if batch.kind is not Kind.EVENT else q.worst(time_quality, _RECEIVE_TIME_QUALITY)
+        )
+        return time_ms(time_ns), quality
+
+
+_RECEIVE_TIME_QUALITY: Final = q.UNCERTAIN | q.SUBSTITUTED
+
+
+def _variation_for_time(group: int, variation: int, time_quality: Quality) -> tuple[int, bool]:
+    """Return the variation that best conveys the time quality, and whether the clock was synchronised."""
+    if q.is_good(time_quality):
+        return variation, True
+    if q.is_bad(time_quality):
+        variation = _UNTIMED.get((group, variation), variation)
+    elif group in _BINARY and (group, variation) in _UNTIMED:
+        variation = _RELATIVE
+    return variation, False
+
+
+def release_events(tokens: Iterable[object], dropped: DropReason | None = None) -> None:
+    """Release events that were confirmed or `dropped`. An entry is finished with its last event."""
+    for entry in tokens:
+        assert isinstance(entry, Entry)
+        if dropped is not None:
+            entry.drop_part(dropped)
+        entry.waiting -= 1
+        if not entry.waiting:
+            entry.delivered()
+
+
+def _entry(events: Events) -> Entry:
+    assert isinstance(events.token, Entry)
+    return events.token

@@ -1,0 +1,4 @@
+"""Secure Authentication, version 5.
+
+Start with `secure_master`.
+"""

@@ -1,0 +1,4 @@
+"""The controlling station, which reads devices and sends commands.
+
+Start with `driver`.
+"""

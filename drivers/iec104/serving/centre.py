@@ -1,0 +1,404 @@
+"""A control centre's connection and its redundancy group.
+
+Events are sent in order, interleaved with responses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final, Protocol
+
+from drivers.iec104.serving.event_encoder import EventAsdu, EventEncoder
+from drivers.iec104.serving.file_server import FileServer, Listing, Span
+from drivers.iec104.serving.inbox import Inbox
+from drivers.iec104.serving.operating import CommandHandler
+from drivers.iec104.serving.requests import Requests, ServerState, end_of_initialisation
+from drivers.iec104.serving.responses import PendingResponse
+from drivers.iec104.wire.asdu import Asdu, Codec
+from drivers.iec104.wire.events import (
+    Confirmed,
+    Event,
+    Ignored,
+    Lost,
+    NoResponse,
+    Received,
+    Started,
+    Stopping,
+)
+from drivers.iec104.wire.files import FILE_SIZE_MAX
+from drivers.iec104.wire.session import Role, Session, State
+from drivers.iec104.wire.settings import Settings
+from drivers.iec104.wire.terms import TypeId
+from gateway.aio.server.listener import Connection, Network, is_in_networks
+from gateway.core.bounded import Bound
+from gateway.core.clock import Clock
+from gateway.core.frames import FrameLog
+from gateway.core.health.admission import Phase
+from gateway.core.ordered_set import OrderedSet
+from gateway.core.ports import CommandService
+from gateway.core.tasks import Launch
+from gateway.kit.parse_error_log import NotUnderstood
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+
+_log = logging.getLogger("gateway.iec104")
+
+# ASDUs queued in a session beyond its window, so that more are ready when an acknowledgement arrives
+SEND_AHEAD: Final = 8
+ANSWERS_MAX: Final = 32  # limit on pending interrogation and periodic responses per connection
+TOO_MANY_RESPONSES: Final = "too many answers"
+OTHER_CENTRE_ACTIVE: Final = "another control centre has the data"
+
+ANSWERS: Final = Bound(
+    noun="iec104_server_answers",
+    unit="answers",
+    what="client interrogations with a response in progress",
+    beyond="further interrogations are rejected",
+    lost="refused",
+    labels=("server",),
+    holds=("Client._answers",),
+)
+
+
+class Group:
+    """A redundancy group: a set of clients of which only one at a time receives events.
+
+    If no members are configured, the group consists of the clients from a single address. Otherwise two
+    control centres could take the event stream from each other, and each would miss some events.
+    """
+
+    def __init__(self, name: str, networks: tuple[Network, ...], teller: EventEncoder) -> None:
+        self.name: Final = name
+        self.networks: Final = networks
+        self.encoder: Final = teller
+        self.feed: Final = DeliveryQueue(self._wake)
+        self.started: Client | None = None
+        self.end_of_init_sent = False  # whether the end of initialisation has been sent
+        self._last_rejected_host = ""  # host of the last rejected client
+
+    def holds(self, host: str) -> bool:
+        """Return whether a client at `host` belongs to the group."""
+        return not self.networks or is_in_networks(host, self.networks)
+
+    def start(self, client: Client) -> bool:
+        """Send the group's events to `client` from now on.
+
+        A previously started client is disconnected and its unconfirmed events are requeued.
+
+        Return False if a client on another host is receiving the events and the two are not configured as one
+        group.
+        """
+        before = self.started
+        if before is not None and before is not client:
+            if not self.networks and before.host != client.host:
+                if self._last_rejected_host != client.host:
+                    self._last_rejected_host = client.host
+                    _log.warning(
+                        "a second control centre requested data transfer: list each control centre under "
+                        "`clients` of the link",
+                        extra={"client": client.host, "has_it": before.host},
+                    )
+                return False
+            before.hand_over(f"replaced by {client.name}, another connection of {self.name}")
+        self.started = client
+        self.feed.online()
+        return True
+
+    def stop(self, client: Client) -> None:
+        """Stop sending events to `client`, if it is the active one."""
+        if self.started is client:
+            self.started = None
+            self.feed.offline()
+
+    def _wake(self) -> None:
+        if self.started is not None:
+            self.started.wake()
+
+
+class Server(Protocol):
+    """The part of `Iec104Server` that its connections share."""
+
+    requests: int
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def state(self) -> ServerState: ...
+
+    @property
+    def settings(self) -> Settings: ...
+
+    @property
+    def codec(self) -> Codec: ...
+
+    @property
+    def command_service(self) -> CommandService: ...
+
+    @property
+    def launch(self) -> Launch: ...
+
+    @property
+    def clock(self) -> Clock: ...
+
+    @property
+    def frames(self) -> FrameLog: ...
+
+    @property
+    def not_understood(self) -> NotUnderstood: ...
+
+    @property
+    def select_ns(self) -> int: ...
+
+    @property
+    def clients(self) -> OrderedSet[Client]: ...
+
+    async def read(self, path: Path, span: Span | None = None) -> bytes | None: ...
+
+    async def list_files(self, common_address: int) -> Listing: ...
+
+    async def store_file(self, name: str, data: bytes) -> bool: ...
+
+
+class Client:
+    """One client connection. It implements `Owner` for the pump and `Host` for its requests."""
+
+    def __init__(self, server: Server, group: Group, connection: Connection) -> None:
+        self._server: Final = server
+        self._group: Final = group
+        self._connection: Final = connection
+        self.name: Final = str(connection.peer)
+        self.host: Final = connection.peer.host
+        self.session: Final = Session(
+            Role.CONTROLLED, server.settings, server.codec, frames=server.frames, name=self.name
+        )
+        self._fill_below: Final = server.settings.k + SEND_AHEAD
+        self._answers: deque[PendingResponse] = deque()  # at most ANSWERS_MAX
+        self._taken = 0  # number of entries taken from the feed
+        self._is_fill_due = False
+        self.operator: Final = CommandHandler(
+            command_service=server.command_service,
+            launch=server.launch,
+            issuer=f"{server.name}:{connection.peer.host}",
+            reply=self._reply,
+            now_ns=server.clock.monotonic_ns,
+            select_ns=server.select_ns,
+            returns=server.state.returns,
+        )
+        self._file_server: Final = FileServer(
+            server.state.files,
+            self,
+            read=server.read,
+            look=server.list_files,
+            launch=server.launch,
+            segment_size=server.codec.segment_capacity(),
+            entries=server.codec.capacity(TypeId.F_DR_TA_1),
+        )
+        self._inbox: Final = Inbox(
+            self,
+            keep=server.store_file,
+            launch=server.launch,
+            bytes_max=min(server.state.inbox_max, FILE_SIZE_MAX),
+        )
+        self._requests: Final = Requests(
+            server.state,
+            self,
+            self.operator,
+            self._file_server,
+            self._inbox,
+            group.encoder.parameters,
+            clock=server.clock,
+        )
+
+    @property
+    def pending_responses(self) -> int:
+        """The number of responses in progress."""
+        return len(self._answers)
+
+    def wake(self) -> None:
+        """Schedule the sending of new events."""
+        if not self._is_fill_due:
+            self._is_fill_due = True
+            asyncio.get_running_loop().call_soon(self._fill_and_send)
+
+    # Owner
+
+    def link_up(self) -> None:
+        """Start the session. No data is sent until STARTDT arrives."""
+        self.session.on_connect(self._server.clock.monotonic_ns())
+
+    def link_events(self, events: list[Event]) -> None:
+        """Handle the session's events, then refill the send queue."""
+        for event in events:
+            if isinstance(event, Confirmed):
+                for token in event.tokens:
+                    if isinstance(token, EventAsdu):
+                        EventEncoder.on_confirm(token)
+            elif isinstance(event, Received) and not event.fault:
+                self._server.requests += 1
+                self._requests.handle(event.asdu)
+            else:
+                self._handle_rare_event(event)
+        self._fill()
+
+    def link_is_valid(self) -> bool:
+        """Return whether a valid frame has arrived. A standby connection sends only TESTFR."""
+        counters = self.session.counters
+        return bool(counters.u_received or counters.i_received)
+
+    def link_phase(self) -> Phase:
+        """Return whether a command is in progress.
+
+        STARTDT alone does not protect against eviction, because the client may be gone.
+        """
+        return Phase.ANSWERING if self.operator.in_progress else Phase.IDLE
+
+    def link_closing(self) -> None:
+        """Send nothing before closing: a client reconnects after a disconnect, whereas STOPDT would make it
+        wait.
+        """
+
+    def link_down(self, reason: str) -> None:  # noqa: ARG002 - counted by the listener
+        """Discard the client's selections and file transfers, and unregister it."""
+        self.operator.close()
+        self._file_server.close()
+        self._inbox.close()
+        self._server.clients.discard(self)
+
+    def _handle_rare_event(self, event: Event) -> None:
+        if isinstance(event, Started):
+            if self._group.start(self):
+                self._send_end_of_init()
+            else:
+                self._server.state.refused[OTHER_CENTRE_ACTIVE] += 1
+                self._connection.drop(OTHER_CENTRE_ACTIVE)
+        elif isinstance(event, Stopping):
+            self._requeue([], self.session.withdraw())
+            self._group.stop(self)
+            self.restart()
+        elif isinstance(event, Lost):
+            self._requeue(event.unconfirmed, event.unsent)
+            self._group.stop(self)
+        elif isinstance(event, Received | Ignored):
+            self._server.not_understood.tell(event.fault, event.octets, {"client": self.host})
+            # acknowledged like any other frame, or the client would repeat it
+            if isinstance(event, Received):
+                self._requests.handle_undecodable(self.session.codec.first_object(event.octets))
+        elif isinstance(event, NoResponse):
+            self._connection.drop(f"no {event.expected} within {event.waited_ns / 1e9:.0f} s (t1)")
+
+    def hand_over(self, reason: str) -> None:
+        """Close this connection immediately, so that another connection of the group can resume where it
+        stopped.
+        """
+        self.link_events(self.session.lost(self._server.clock.monotonic_ns()))
+        self._connection.drop(reason)
+
+    def _requeue(self, unconfirmed: list[object], unsent: list[object]) -> None:
+        """Requeue the events that the client may not have received.
+
+        The next started client gets them first.
+        """
+        events = [token for token in (*unconfirmed, *unsent) if isinstance(token, EventAsdu)]
+        self._group.encoder.requeue(events)
+
+    def _send_end_of_init(self) -> None:
+        if not self._group.end_of_init_sent:
+            self._group.end_of_init_sent = True
+            for common_address in self._server.state.stations:
+                self.send(end_of_initialisation(common_address, 0))
+
+    # Host of requests
+
+    def send(self, asdu: Asdu) -> None:
+        """Send a response ahead of any waiting events."""
+        if self.session.state is not State.STARTED:
+            return  # stopped or disconnected in the meantime
+        if self.session.capacity() <= 0:
+            self._connection.drop("request flood: the client is not accepting responses")
+            return
+        self.session.send(asdu, token=None)
+        self._connection.wake()  # a command result or a file may be ready long after the request
+
+    def _reply(self, asdu: Asdu, cause: int, **options: Any) -> None:
+        self._requests.reply(asdu, cause, **options)
+
+    def queue_response(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
+        """Queue a response built from current values; return False if too many are pending.
+
+        Earlier events are sent before it and later events after it.
+        """
+        if len(self._answers) >= ANSWERS_MAX:
+            self._server.state.refused[TOO_MANY_RESPONSES] += 1
+            return False
+        feed = self._group.feed
+        self._answers.append(
+            PendingResponse(asdus, self._taken + (0 if feed.is_behind else feed.window), name)
+        )
+        return True
+
+    def end(self, name: tuple[int, ...]) -> bool:
+        """Cancel the named response; return whether it was pending."""
+        response = next((pending for pending in self._answers if pending.name == name), None)
+        if response is not None:
+            self._answers.remove(response)
+        return response is not None
+
+    def has(self, name: tuple[int, ...]) -> bool:
+        """Return whether the named response is still in progress."""
+        return any(pending.name == name for pending in self._answers)
+
+    def restart(self) -> None:
+        """Discard the selections and the responses in progress."""
+        self.operator.close()
+        self._answers.clear()
+
+    # Sending
+
+    def _fill_and_send(self) -> None:
+        self._is_fill_due = False
+        try:
+            self._fill()
+        except Exception:  # noqa: BLE001 - a failure of one client must not affect the others
+            _log.exception("cannot send events; closing the connection", extra={"client": self.name})
+            self._connection.drop("internal gateway error")
+        self._connection.flush()
+
+    def _fill(self) -> None:
+        """Queue only as many ASDUs as the session can send soon, because command responses must wait behind
+        them.
+        """
+        session = self.session
+        if session.state is not State.STARTED or self._group.started is not self:
+            return
+        queue_max = session.settings.queue_max
+        while queue_max - session.capacity() < self._fill_below:
+            event = self._next_events()
+            if event is not None:
+                session.send(event.asdu, token=event)
+                continue
+            if not self._answers:
+                return
+            response = self._answers[0]
+            response.after = 0  # events wait until the response is complete
+            asdu = next(response.asdus, None)
+            if asdu is None:
+                self._answers.popleft()
+            else:
+                session.send(asdu, token=None)
+
+    def _next_events(self) -> EventAsdu | None:
+        """Return the next event ASDU, or None if there is none or a response is due first."""
+        encoder, feed = self._group.encoder, self._group.feed
+        while not len(encoder):
+            is_response_due = bool(self._answers) and self._taken >= self._answers[0].after
+            entry = None if is_response_due else feed.take()
+            if entry is None:
+                encoder.close()
+                break
+            self._taken += 1
+            encoder.add(entry)
+        return encoder.pop_asdu()

@@ -1,0 +1,263 @@
+"""Encode journal events as ASDUs, in order, with as many objects per ASDU as fit.
+
+One ASDU holds consecutive objects of the same station and type, even from several entries. The changes of one
+scan share a timestamp, so they may be reordered to share an ASDU.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from drivers.iec104.information import FAMILY_OF
+from drivers.iec104.serving.parameters import Parameters
+from drivers.iec104.serving.served import ServedObject, can_carry_quality, has_time
+from drivers.iec104.timestamps import Zone
+from drivers.iec104.wire.asdu import Asdu, Codec
+from drivers.iec104.wire.terms import Cause
+from drivers.iec104.wire.timetag import CP24_SIZE
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Kind
+from gateway.core.health.accounting import DropReason
+from gateway.core.point import Layout, Value
+from gateway.core.quality import Quality
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.reporting.batch_rows import columns_of
+
+Objects: TypeAlias = Mapping[int, tuple[ServedObject, ...]]
+"""Layout column → the information objects that expose the point."""
+Returns: TypeAlias = dict[tuple[int, int], int]
+"""(common address, address) of a commanded object → monotonic time of the command"""
+_Key: TypeAlias = tuple[int, int, int]
+"""(common address, type, cause): the header that all objects of an ASDU share"""
+_Object: TypeAlias = tuple[Any, ...]
+"""An information object's address followed by its fields"""
+_Row: TypeAlias = tuple[_Key, _Object]
+RETURN_NS: Final = 10_000_000_000  # a change later than this after a command is not its return information
+
+
+class EventAsdu(msgspec.Struct, eq=False, gc=False):
+    """An ASDU of events, used as the session's token.
+
+    Its entries are not acknowledged until it is confirmed.
+    """
+
+    asdu: Asdu
+    entries: list[Entry]
+
+
+class EventEncoder:
+    """Encodes journal entries as ASDUs for one client group, and acknowledges each entry once all its ASDUs
+    are confirmed.
+
+    Only the ASDUs that a client did not confirm are kept for the next client: at most the windows of one
+    session plus the remainder of one entry.
+    """
+
+    def __init__(
+        self, *, objects_of: Callable[[Layout], Objects], codec: Codec, zone: Zone, returns: Returns
+    ) -> None:
+        """`objects_of(layout)` must also handle layouts that exist only in the journal.
+
+        The first change of an object in `returns` is sent as the return information of its command.
+        """
+        self._returns: Final = returns
+        self._returned: Returns = {}  # commands whose return information has been sent
+        self._objects_of: Final = objects_of
+        self._capacity: Final = {type_id: codec.capacity(type_id) for type_id in FAMILY_OF}
+        self._zone: Final = zone
+        self._ready: deque[EventAsdu] = deque()
+        self._key: _Key = (0, 0, 0)  # header of the ASDU that is being filled
+        self._rows: list[_Object] = []
+        self._entries: list[Entry] = []
+        self.parameters: Final = Parameters()  # parameters loaded by the group's clients
+        self.values = 0  # number of values encoded, excluding retransmissions
+
+    def __len__(self) -> int:
+        """Return the number of ASDUs that are ready to send."""
+        return len(self._ready)
+
+    def add(self, entry: Entry) -> None:
+        """Encode an entry as ASDUs. An entry with nothing to send is finished immediately."""
+        if entry.is_historical:  # it may have been recorded under another configuration
+            objects = self._objects_of(entry.batch.layout)
+            if not all(map(objects.__contains__, columns_of(entry.batch))):
+                entry.drop_part(DropReason.NOT_CONFIGURED)
+        entry.waiting = 1  # prevents acknowledgement until the whole entry is encoded
+        for key, rows in self._group_objects(entry.batch):
+            self.values += len(rows)
+            capacity, at = self._capacity[key[1]], 0
+            while at < len(rows):
+                if key != self._key or len(self._rows) >= capacity:
+                    self.close()
+                    self._key = key
+                part = rows[at : at + capacity - len(self._rows)]
+                at += len(part)
+                self._rows += part
+                if not self._entries or self._entries[-1] is not entry:
+                    self._entries.append(entry)
+                    entry.waiting += 1
+        _count_down(entry)
+
+    def close(self) -> None:
+        """Finish the ASDU that is being filled and make it ready to send."""
+        if not self._rows:
+            return
+        common_address, type_id, cause = self._key
+        columns = tuple(zip(*self._rows, strict=True))
+        asdu = Asdu(type_id, cause, common_address, columns[0], columns[1:])
+        self._ready.append(EventAsdu(asdu, self._entries))
+        self._rows, self._entries = [], []
+
+    def pop_asdu(self) -> EventAsdu | None:
+        """Remove and return the next ASDU to send, or None."""
+        return self._ready.popleft() if self._ready else None
+
+    def requeue(self, events: Iterable[EventAsdu]) -> None:
+        """Requeue unconfirmed ASDUs at the front, preserving their order."""
+        self._ready.extendleft(reversed(list(events)))
+
+    @staticmethod
+    def on_confirm(event: EventAsdu) -> None:
+        """Record that the client confirmed an ASDU, and acknowledge the entries that are now complete."""
+        for entry in event.entries:
+            _count_down(entry)
+
+    def _group_objects(self, batch: Batch) -> Iterator[tuple[_Key, list[_Object]]]:
+        """Yield, in order, the groups of objects that can share an ASDU."""
+        is_alike = batch.kind is not Kind.EVENT and not batch.quality and not batch.native
+        if is_alike and not self.parameters.thresholds and not self._may_hold_return_information(batch):
+            stamp = _TimeTags(batch, self._zone)
+            if stamp.is_uniform:
+                yield from self._good_groups(batch, stamp.for_row(0))
+                return
+        for key, rows in groupby(self._rows_of(batch), key=itemgetter(0)):
+            yield key, [row for _key, row in rows]
+
+    def _good_groups(self, batch: Batch, time: bytes) -> Iterator[tuple[_Key, list[_Object]]]:
+        """Yield the groups of a scan whose values are all good and share `time`.
+
+        This fast path encodes column by column.
+        """
+        objects, values = self._objects_of(batch.layout), batch.values
+        columns = batch.columns if batch.columns is not None else range(len(values))
+        groups: dict[tuple[int, int], list[tuple[ServedObject, Value]]] = {}
+        for column, value in zip(columns, values, strict=True):
+            for served in objects.get(column, ()):
+                groups.setdefault((served.common_address, served.event_type), []).append((served, value))
+        for (common_address, type_id), members in sorted(groups.items(), key=itemgetter(0)):
+            encoded = members[0][0].family.write_good([served.on_wire(value) for served, value in members])
+            if encoded is None:
+                rows = [served.elements(type_id, value, q.GOOD, None) for served, value in members]
+                encoded = tuple(zip(*rows, strict=True))
+            if has_time(type_id):
+                encoded = (
+                    *encoded,
+                    (time if type_id >= _FIRST_CP56_TYPE else time[:CP24_SIZE],) * len(members),
+                )
+            addresses = [served.address for served, _value in members]
+            yield (common_address, type_id, _SPONTANEOUS), list(zip(addresses, *encoded, strict=True))
+
+    def _may_hold_return_information(self, batch: Batch) -> bool:
+        """Return whether the batch may hold the return information of a command.
+
+        The newest command is last in `_returns`.
+        """
+        newest_ns = next(reversed(self._returns.values()), None)
+        return newest_ns is not None and batch.monotonic_ns - newest_ns < RETURN_NS
+
+    def _rows_of(self, batch: Batch) -> list[_Row]:
+        objects = self._objects_of(batch.layout)
+        columns = batch.columns if batch.columns is not None else range(len(batch.values))
+        quality, native = batch.quality, batch.native
+        stamp, thresholds = _TimeTags(batch, self._zone), self.parameters.thresholds
+        rows: list[_Row] = []
+        for row, column in enumerate(columns):
+            for served in objects.get(column, ()):
+                type_id = served.event_type
+                own_quality = quality[row] if isinstance(quality, tuple) else quality
+                if not can_carry_quality(type_id, own_quality):
+                    continue
+                native_flags = native[row] if isinstance(native, tuple) else native
+                fields = served.elements(type_id, batch.values[row], own_quality, native_flags)
+                cause = self._cause(served, batch) if self._returns else _SPONTANEOUS
+                if thresholds and not self.parameters.should_report(
+                    served, fields, is_awaited=cause != _SPONTANEOUS
+                ):
+                    continue
+                if has_time(type_id):
+                    fields = (
+                        *fields,
+                        stamp.for_row(row) if type_id >= _FIRST_CP56_TYPE else stamp.for_row(row)[:CP24_SIZE],
+                    )
+                rows.append(((served.common_address, type_id, cause), (served.address, *fields)))
+        if batch.kind is not Kind.EVENT and len(rows) > 1:
+            rows.sort(key=itemgetter(0))
+        return rows
+
+    def _cause(self, served: ServedObject, batch: Batch) -> int:
+        """Return the cause of transmission: spontaneous, unless a client's command caused the change."""
+        key = (served.common_address, served.address)
+        since_ns = self._returns.get(key)
+        if since_ns is None or self._returned.get(key) == since_ns:
+            return _SPONTANEOUS
+        if not 0 <= batch.monotonic_ns - since_ns < RETURN_NS:
+            return _SPONTANEOUS
+        self._returned[key] = since_ns
+        return int(Cause.RETURN_REMOTE)
+
+
+_SPONTANEOUS: Final = int(Cause.SPONTANEOUS)
+_FIRST_CP56_TYPE: Final = 30  # types from this one on have CP56Time2a, of which CP24Time2a is a prefix
+
+
+def _count_down(entry: Entry) -> None:
+    entry.waiting -= 1
+    if not entry.waiting:
+        entry.delivered()
+
+
+class _TimeTags:
+    """The time tags of one batch.
+
+    A polled value carries the time at which the gateway read it, marked as genuine because the gateway is the
+    station. An event without a device timestamp carries its arrival time, marked as substituted.
+    """
+
+    def __init__(self, batch: Batch, zone: Zone) -> None:
+        self._times = batch.source_time_ns
+        self._quality = batch.time_quality
+        self._zone = zone
+        self._time_ns = batch.time_ns
+        self._own_mark: Quality = q.UNCERTAIN | q.SUBSTITUTED if batch.kind is Kind.EVENT else q.GOOD
+        self.is_uniform: Final = not isinstance(self._times, tuple) and not isinstance(self._quality, tuple)
+        self._cached = b""
+
+    def for_row(self, row: int) -> bytes:
+        """Return the CP56Time2a of the value in `row`."""
+        if self.is_uniform and self._cached:
+            return self._cached
+        time_ns = self._times[row] if isinstance(self._times, tuple) else self._times
+        quality = self._quality[row] if isinstance(self._quality, tuple) else self._quality
+        if time_ns is None:
+            quality = q.worst(quality, self._own_mark)
+        self._cached = time_tag(self._zone, self._time_ns(time_ns), quality)
+        return self._cached
+
+
+def time_tag(zone: Zone, time_ns: int, quality: Quality) -> bytes:
+    """Encode a time as CP56Time2a. A time that is out of range is replaced and marked invalid."""
+    try:
+        return zone.write(time_ns, quality)
+    except ValueError:  # the year cannot be encoded: send a placeholder that is marked invalid
+        return zone.write(_PLACEHOLDER_TIME_NS, q.worst(quality, q.BAD))
+
+
+_PLACEHOLDER_TIME_NS: Final = (
+    946_684_800_000_000_000  # 2000-01-01, the earliest time that a time tag can hold
+)

@@ -1,0 +1,281 @@
+"""Handle a client's commands, direct or select-before-operate. The command service authorises each one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from types import MappingProxyType
+from typing import Final, TypeAlias
+
+import msgspec
+
+from drivers.iec104.information import COMMAND_OF
+from drivers.iec104.serving.served import ServedObject
+from drivers.iec104.wire.asdu import Asdu
+from drivers.iec104.wire.elements import LAYOUTS, QOC_MASK, QOC_SHIFT, SELECT, SPI, STATE_MASK, Pulse
+from drivers.iec104.wire.terms import Cause
+from gateway.core.command import SET, Action, CommandResult, Operation, Outcome, RefusalCause
+from gateway.core.point import Value
+from gateway.core.point_kind import PointKind, PointTraits
+from gateway.core.ports import CommandService
+from gateway.core.tasks import Launch
+from gateway.core.values.conversion import ConversionError, step_operation
+
+TOO_MANY_COMMANDS: Final = "too many commands"
+# limit on one client's commands in progress, and on its selections; further ones are rejected
+IN_PROGRESS_MAX: Final = 32
+_DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
+
+Reply: TypeAlias = Callable[..., None]
+"""Mirrors a request back to the client: (the client's ASDU, cause, negative=…, reason=…)"""
+
+
+class Selection(msgspec.Struct, eq=False):
+    """An object that a client has selected.
+
+    `id` comes from the command service and is empty until it responds.
+    """
+
+    type_id: int
+    value: Value
+    action: Action
+    until_ns: int
+    id: str = ""
+
+
+class CommandHandler:
+    """Handles the commands of one connection."""
+
+    def __init__(
+        self,
+        *,
+        command_service: CommandService,
+        launch: Launch,
+        issuer: str,
+        reply: Reply,
+        now_ns: Callable[[], int],
+        select_ns: int,
+        returns: dict[tuple[int, int], int],
+    ) -> None:
+        """`select_ns` is how long a selection stays valid, and `now_ns` is the monotonic clock.
+
+        `returns` records which objects were commanded, and when.
+        """
+        self._returns: Final = returns
+        self._command_service: Final = command_service
+        self._launch: Final = launch
+        self._issuer: Final = issuer
+        self._reply: Final = reply
+        self._now_ns: Final = now_ns
+        self._select_ns: Final = select_ns
+        self._selections: dict[ServedObject, Selection] = {}  # at most IN_PROGRESS_MAX
+        self.in_progress = 0
+
+    def handle(self, asdu: Asdu, served: ServedObject) -> None:
+        """Handle an activation or deactivation for an object that accepts this command type."""
+        if asdu.cause == Cause.DEACTIVATION:
+            self._deactivate(asdu, served)
+        elif self.in_progress >= IN_PROGRESS_MAX or len(self._selections) >= IN_PROGRESS_MAX:
+            self._reject(asdu, TOO_MANY_COMMANDS)
+        else:
+            self._activate(asdu, served)
+
+    def _activate(self, asdu: Asdu, served: ServedObject) -> None:
+        conversion = served.conversion
+        sent, action = _decode(asdu, conversion.point)
+        try:
+            value = conversion.from_wire(sent, action)
+        except ConversionError as error:
+            self.in_progress += 1
+            self._launch("iec104 reject", self._audit_rejection(asdu, served, sent, action, str(error)))
+            return
+        action = conversion.action_from_wire(action)
+        if asdu.test:  # a test command is confirmed but not executed
+            self._reply(asdu, Cause.ACTIVATION_CONFIRMATION)
+        elif is_select(asdu):
+            self._select(asdu, served, value, action)
+        else:
+            self._execute(asdu, served, value, action)
+
+    async def _audit_rejection(
+        self, asdu: Asdu, served: ServedObject, sent: Value, action: Action, reason: str
+    ) -> None:
+        point, cause = served.point, served.conversion.refusal_cause()
+        try:
+            if not asdu.test:
+                await self._command_service.reject(
+                    point.device,
+                    point.tag,
+                    sent,
+                    issuer=self._issuer,
+                    reason=reason,
+                    cause=cause,
+                    action=action,
+                )
+        finally:
+            self.in_progress -= 1
+            self._reject(asdu, _REASONS[cause])
+
+    def _reject(self, asdu: Asdu, reason: str) -> None:
+        self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=True, reason=reason)
+
+    def close(self) -> None:
+        """Cancel the client's selections after it has disconnected.
+
+        Commands in progress were already accepted and continue.
+        """
+        for selection in self._selections.values():
+            self._cancel(selection)
+        self._selections.clear()
+
+    def expire(self) -> None:
+        """Cancel expired selections. Call this once per second."""
+        now_ns = self._now_ns()
+        for served, selection in list(self._selections.items()):
+            if selection.until_ns <= now_ns:
+                self._drop_selection(served)
+
+    # Select before operate
+
+    def _select(self, asdu: Asdu, served: ServedObject, value: Value, action: Action) -> None:
+        self._drop_selection(served)  # a new selection replaces the previous one
+        selection = Selection(asdu.type_id, value, action, self._now_ns() + self._select_ns)
+        self._selections[served] = selection
+        self.in_progress += 1
+        self._launch("iec104 select", self._request_selection(asdu, served, selection))
+
+    async def _request_selection(self, asdu: Asdu, served: ServedObject, selection: Selection) -> None:
+        point = served.point
+        is_selected = False
+        result: CommandResult | None = None
+        try:
+            result = await self._command_service.select(
+                point.device, point.tag, selection.value, issuer=self._issuer, action=selection.action
+            )
+            is_selected = result.outcome is Outcome.ACCEPTED
+            if is_selected:
+                selection.id = result.id
+                if self._selections.get(served) is not selection:  # cancelled in the meantime
+                    is_selected = False
+                    await self._command_service.cancel(result.id)
+        finally:
+            self.in_progress -= 1
+            if not is_selected and self._selections.get(served) is selection:
+                del self._selections[served]
+            reason = _reason(result)
+            self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=not is_selected, reason=reason)
+
+    def _deactivate(self, asdu: Asdu, served: ServedObject) -> None:
+        was_selected = self._drop_selection(served)
+        self._reply(asdu, Cause.DEACTIVATION_CONFIRMATION, negative=not was_selected)
+
+    def _drop_selection(self, served: ServedObject) -> bool:
+        selection = self._selections.pop(served, None)
+        if selection is None:
+            return False
+        self._cancel(selection)
+        return True
+
+    def _cancel(self, selection: Selection) -> None:
+        if selection.id:
+            self._launch("iec104 cancel", self._command_service.cancel(selection.id))
+
+    # Execute
+
+    def _execute(self, asdu: Asdu, served: ServedObject, value: Value, action: Action) -> None:
+        selection = self._selections.get(served)
+        fits = selection is None or (selection.id and (selection.value, selection.action) == (value, action))
+        is_selected = selection is not None and selection.until_ns > self._now_ns()
+        if not fits or (served.needs_select and not is_selected):
+            self._drop_selection(served)
+            self._reject(asdu, _REASONS[RefusalCause.NOT_SELECTED])
+            return
+        if selection is not None:
+            del self._selections[served]
+        self.in_progress += 1
+        self._launch("iec104 command", self._send_to_device(asdu, served, value, action, selection))
+
+    async def _send_to_device(
+        self, asdu: Asdu, served: ServedObject, value: Value, action: Action, selection: Selection | None
+    ) -> None:
+        """Execute a command and confirm it according to its outcome.
+
+        The confirmation is negative if the device rejected it or did not respond.
+        """
+        point, key = served.point, (served.common_address, served.address)
+        self._returns.pop(key, None)  # keep the newest entry last
+        # record it now, because the change may arrive before the confirmation
+        self._returns[key] = self._now_ns()
+        result: CommandResult | None = None
+        try:
+            result = await self._command_service.command(
+                point.device,
+                point.tag,
+                value,
+                issuer=self._issuer,
+                selection="" if selection is None else selection.id,
+                action=action,
+            )
+        finally:
+            self.in_progress -= 1
+            is_done = result is not None and result.outcome in _DONE
+            reason = _reason(result)
+            self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=not is_done, reason=reason)
+            if is_done:
+                self._reply(asdu, Cause.ACTIVATION_TERMINATION)
+            else:
+                self._returns.pop(key, None)
+
+
+_REASONS: Final[Mapping[RefusalCause, str]] = MappingProxyType(
+    {
+        RefusalCause.VALUE: "a value that the point cannot have",
+        RefusalCause.OPERATION: "an operation that the point cannot perform",
+        RefusalCause.BUSY: "busy with another command",
+        RefusalCause.SELECTED: "selected by somebody else",
+        RefusalCause.NOT_SELECTED: "not selected, or for another value",
+        RefusalCause.INHIBITED: "inhibited",
+        RefusalCause.STANDBY: "gateway not active",
+        RefusalCause.OFFLINE: "device offline",
+    }
+)
+"""The labels under which negative confirmations are counted.
+
+The protocol itself does not distinguish the reasons.
+"""
+
+
+def _reason(result: CommandResult | None) -> str:
+    cause = None if result is None else result.cause
+    return "not carried out" if cause is None else _REASONS.get(cause, "not carried out")
+
+
+def is_select(asdu: Asdu) -> bool:
+    """Return whether a command has the select bit (S/E) set.
+
+    Bitstring commands have no such bit and are always executed.
+    """
+    if COMMAND_OF[asdu.type_id].name == "bitstring":
+        return False
+    has_qos = "qos" in LAYOUTS[asdu.type_id].fields
+    return bool(asdu.columns[1 if has_qos else 0][0] & SELECT)
+
+
+def _decode(asdu: Asdu, target: PointTraits) -> tuple[Value, Action]:
+    """Return the value of a command in its wire form, and its action: §7.2.6.15 to §7.2.6.17."""
+    kind, raw = COMMAND_OF[asdu.type_id].kind, asdu.columns[0][0]
+    if kind is PointKind.SWITCH:
+        qualifier = raw >> QOC_SHIFT & QOC_MASK
+        if qualifier in {Pulse.SHORT, Pulse.LONG} and not _drives_switchgear(target):
+            return bool(raw & SPI), Action(Operation.PULSE, is_long_pulse=qualifier == Pulse.LONG)
+        return bool(raw & SPI), SET
+    if kind is PointKind.STEP:
+        return raw & STATE_MASK, Action(step_operation(raw & STATE_MASK) or Operation.SET)
+    return (raw & STATE_MASK if kind is PointKind.DOUBLE else raw), SET
+
+
+def _drives_switchgear(target: PointTraits) -> bool:
+    """Return whether the tag's own settings turn on and off into CLOSE and TRIP, or a double command.
+
+    These are `set` whatever their qualifier, because the device times the pulse of its coils.
+    """
+    return not (target.is_repeatable or target.can_pulse or target.command_kind is PointKind.DOUBLE)

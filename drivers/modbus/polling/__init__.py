@@ -1,0 +1,4 @@
+"""The client, which reads devices and sends commands.
+
+Start with `driver`.
+"""

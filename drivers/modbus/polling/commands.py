@@ -1,0 +1,106 @@
+"""Command execution for the devices of one link. A command's requests are sent before any queued read."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from drivers.modbus.polling.output import OutputWriter, Step
+from drivers.modbus.polling.pulses import Pulses
+from drivers.modbus.polling.request_queue import Link, RequestQueue
+from drivers.modbus.polling.requests import URGENT_MAX, Reply
+from drivers.modbus.polling.write import Steps
+from drivers.modbus.polling.write_targets import WriteTargets
+from drivers.modbus.wire.client import Lost
+from gateway.aio.endpoint import Endpoint
+from gateway.core.clock import Clock
+from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.point import Value
+
+
+class Commands:
+    """Executes the write commands of a link as a `CommandTarget`, `ValidatingTarget` and `RoundingTarget`."""
+
+    def __init__(
+        self,
+        link: str,
+        targets: WriteTargets,
+        *,
+        queue: RequestQueue,
+        endpoint: Endpoint,
+        clock: Clock,
+        offline_reason: Callable[[str], str],
+        peer: str,
+        read_tags: Callable[[str, Iterable[str]], None],
+    ) -> None:
+        self._link: Final = link
+        self._targets: Final = targets
+        self._queue: Final = queue
+        self._endpoint: Final = endpoint
+        self._clock: Final = clock
+        self._offline_reason: Final = offline_reason
+        # the last validated command, which is executed next
+        self._validated: tuple[Command, Steps] | None = None
+        self.writer: Final = OutputWriter(
+            self._send_request, clock, targets.read_modify_write_units, targets.neighbours_within_ns
+        )
+        self.pulses: Final = Pulses(
+            peer, writer=self.writer, endpoint=endpoint, clock=clock, read_tags=read_tags
+        )
+
+    async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
+        """Write one value and read it back if so configured. The result is final."""
+        target = self._targets.get(command.device, command.tag)
+        if target is None:
+            reason = f"{command.target} is not writable"
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_WRITABLE)
+        if self._queue.link is Link.LOST:
+            reason = f"link {self._link} is down: {self._offline_reason(command.device)}"
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE)
+        if not self._queue.urgent.has_capacity():
+            reason = f"the queue of link {self._link} is full ({URGENT_MAX} requests)"
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
+        if reason := self.pulses.busy_reason(target.outputs):
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.BUSY)
+        validated, self._validated = self._validated, None
+        try:
+            steps = (
+                validated[1]
+                if validated and validated[0] is command
+                else target.steps(command.value, command.action)
+            )
+        except ValueError as error:
+            return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.VALUE)
+        return await steps.execute(command, self.writer, self.pulses.begin, on_sent)
+
+    def busy_reason(self, device: str, tag: str) -> str:
+        """Return the pulse that occupies the tag's outputs, or ""; see `BusyTarget`."""
+        target = self._targets.get(device, tag)
+        return "" if target is None else self.pulses.busy_reason(target.outputs)
+
+    def value_objection(self, command: Command) -> str:
+        """Return the reason why the value does not fit its register, or "" if it fits."""
+        target = self._targets.get(command.device, command.tag)
+        if target is None:
+            return ""
+        try:
+            self._validated = command, target.steps(command.value, command.action)
+        except ValueError as error:
+            return str(error)
+        return ""
+
+    def written_value(self, device: str, tag: str, value: Value) -> Value:
+        """Return the value after rounding by the encoding; see `RoundingTarget.written_value`.
+
+        Return None if the scale factor is stored in the device, because it is only read just before a write.
+        """
+        target = self._targets.get(device, tag)
+        return None if target is None or target.by_power is not None else target.decode(target.encode(value))
+
+    async def _send_request(self, step: Step) -> Reply:
+        if self._queue.link is Link.LOST:
+            return Lost(None, was_sent=False)
+        reply = self._queue.urgent.add(step.unit, step.pdu, step.deadline_ns, step.is_withdrawn)
+        self._queue.fill(self._clock.monotonic_ns())
+        self._endpoint.flush()
+        return await reply

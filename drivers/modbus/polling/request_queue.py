@@ -1,0 +1,194 @@
+"""The request queue of one link: commands first, then device identification, then scan reads."""
+
+from __future__ import annotations
+
+import enum
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from drivers.modbus.polling.connection import ConnectionHistory
+from drivers.modbus.polling.device_scan import Device, ReadJob
+from drivers.modbus.polling.identify import IdentityInquiry
+from drivers.modbus.polling.requests import IN_FLIGHT, READS, CommandRequests
+from drivers.modbus.transport import AnySession
+from gateway.core.bounded import Level
+from gateway.core.ports import Sink
+
+YIELD_TO_COMMAND_NS: Final = 2_000_000  # how long a continuous scan yields to a command before checking again
+
+
+class Link(enum.Enum):
+    """The connection state of a link, which determines whether requests can be sent."""
+
+    LOST = "lost"  # no connection can be established; all values are bad
+    UP = "up"
+    BETWEEN = "between"  # reconnecting after a routine close
+    STOPPING = "stopping"  # closed by the gateway, which implies nothing about the devices
+
+    def __init__(self, value: str) -> None:
+        self.keeps_requests: Final = value in {"up", "between"}
+        """Whether queued requests will still be sent in this state."""
+
+
+class RequestQueue:
+    """The request queue of one link. `fill` passes requests to the session, and the pump then sends them."""
+
+    def __init__(
+        self,
+        session: AnySession,
+        *,
+        sink: Sink,
+        connections: ConnectionHistory | None,
+        timeout_ns: int,
+        reads_max: int,
+        changed: Callable[[], None],
+        dropped: Callable[[ReadJob], None],
+        renew: Callable[[str], None],
+    ) -> None:
+        """Initialise the queue.
+
+        `changed()` is called when the next deadline changes, and `dropped(job)` for a job whose scan has been
+        aborted. `renew(reason)` must replace the connection before anything else is sent.
+        """
+        self.link = Link.LOST
+        self.urgent: Final = CommandRequests()
+        self.inquiries: Final[deque[IdentityInquiry]] = deque()  # at most one for each device
+        self.probe_device: Device | None = None  # device to query next, to test whether the connection works
+        self.not_before_ns = 0  # end of the gap after the last response, or of the pause after connecting
+        self._reads: deque[ReadJob] = deque()
+        # delayed retries; sorted, because all have the same delay
+        self._delayed: deque[tuple[int, ReadJob]] = deque()
+        self.are_reads_held = False  # pauses scans, but not commands, during a parallelism probe
+        self._is_gap_awaited = False
+        self._resume_ns = 0  # when to resume continuous reads that yielded to a command; 0: none are waiting
+        self._session: Final = session
+        self._sink: Final = sink
+        self._connections: Final = connections
+        self._timeout_ns: Final = timeout_ns
+        self._reads_max: Final = reads_max
+        self._changed: Final = changed
+        self._dropped: Final = dropped
+        self._renew: Final = renew
+
+    def __bool__(self) -> bool:
+        """Return whether any request is waiting to be sent."""
+        return bool(self._reads or self.urgent or self.inquiries or self.probe_device)
+
+    def levels(self) -> tuple[Level, ...]:
+        """Return the depths and limits of the read, command and in-flight queues."""
+        reads = len(self._reads) + len(self._delayed) + len(self.inquiries)
+        return (
+            READS.at(reads, self._reads_max),
+            self.urgent.level(),
+            IN_FLIGHT.at(self._session.in_flight, self._session.in_flight_max),
+        )
+
+    def put(self, jobs: Iterable[ReadJob]) -> None:
+        """Append jobs to the end of the queue."""
+        self._reads.extend(jobs)
+
+    def put_first(self, jobs: Sequence[ReadJob]) -> None:
+        """Insert jobs at the front of the queue, preserving their order."""
+        self._reads.extendleft(reversed(jobs))
+
+    def put_named(self, jobs: Iterable[ReadJob]) -> None:
+        """Insert named reads near the front. They alternate with the scans, which therefore cannot starve."""
+        reads, position = self._reads, 1
+        for job in jobs:
+            while any(reads[at].is_named for at in (position - 1, position) if at < len(reads)):
+                position += 1
+            reads.insert(position, job)
+
+    def put_later(self, jobs: Iterable[ReadJob], at_ns: int) -> None:
+        """Queue jobs for a retry at `at_ns`, to give a busy device time."""
+        self._delayed.extend([(at_ns, job) for job in jobs])
+
+    def drain_reads(self) -> list[ReadJob]:
+        """Remove and return all queued reads, and discard identification requests.
+
+        Used when the link is lost.
+        """
+        self.inquiries.clear()
+        waiting = [*self._reads, *(job for _due, job in self._delayed)]
+        self._reads.clear()
+        self._delayed.clear()
+        return waiting
+
+    def on_deadline(self, now_ns: int) -> None:
+        """Move delayed jobs that are due to the read queue."""
+        self._resume_ns = 0
+        while self._delayed and self._delayed[0][0] <= now_ns:
+            self._reads.append(self._delayed.popleft()[1])
+
+    def deadline_ns(self) -> int | None:
+        """Return when `on_deadline` and `fill` should next be called, or None."""
+        deadline_ns = self._delayed[0][0] if self._delayed else None
+        if self._is_gap_awaited:
+            gap_ns = self.not_before_ns
+            deadline_ns = gap_ns if deadline_ns is None else min(deadline_ns, gap_ns)
+        if self._resume_ns:
+            deadline_ns = self._resume_ns if deadline_ns is None else min(deadline_ns, self._resume_ns)
+        return deadline_ns
+
+    def fill(self, now_ns: int) -> None:
+        """Pass as many queued requests to the session as it has capacity for."""
+        session, urgent, reads = self._session, self.urgent, self._reads
+        is_early = now_ns < self.not_before_ns
+        self._is_gap_awaited = is_early and bool(reads or urgent or self.inquiries)
+        if is_early:
+            self._changed()
+            return
+        # A read interrupted by a close goes first, since this connection may also close after one response.
+        is_read_first = bool(reads) and reads[0].was_cut
+        is_hurried = self._sink.is_hurried()
+        capacity = session.capacity()
+        while capacity > 0 and self.link is Link.UP:
+            if urgent.waiting and not is_read_first:
+                if self._is_about_to_close():
+                    return
+                if (request := urgent.take(now_ns)) is not None:
+                    request.sent_ns = now_ns
+                    capacity -= 1
+                    session.request(
+                        request.unit, request.pdu, token=request, timeout_ns=self._timeout_ns, now_ns=now_ns
+                    )
+            elif self.probe_device is not None:
+                device, self.probe_device = self.probe_device, None
+                self._send_request(device, device.probe_pdu(), device, now_ns)
+                capacity -= 1
+            elif self.inquiries:
+                inquiry = self.inquiries.popleft()
+                self._send_request(inquiry.device, inquiry.request(), inquiry, now_ns)
+                capacity -= 1
+            elif reads and not self.are_reads_held:
+                if is_hurried and reads[0].scan.is_continuous:
+                    self._resume_ns = now_ns + YIELD_TO_COMMAND_NS
+                    self._changed()
+                    return
+                job = reads.popleft()
+                is_read_first = False
+                if job.scan.aborted:
+                    self._dropped(job)
+                    continue
+                device, job.sent_ns = job.scan.device, now_ns
+                capacity -= 1
+                session.request(
+                    device.unit, job.block.pdu, token=job, timeout_ns=device.timeout_ns, now_ns=now_ns
+                )
+            else:
+                return
+
+    def _send_request(self, device: Device, pdu: bytes, token: object, now_ns: int) -> None:
+        self._session.request(device.unit, pdu, token=token, timeout_ns=device.timeout_ns, now_ns=now_ns)
+
+    def _is_about_to_close(self) -> bool:
+        """Return whether the peer is about to close the connection, and renew it if it is idle.
+
+        A write that coincides with the close would have an unknown outcome.
+        """
+        if self._connections is None or not self._connections.is_near_end:
+            return False
+        if not self._session.in_flight:
+            self._renew("the device is about to close the connection after its usual number of responses")
+        return True

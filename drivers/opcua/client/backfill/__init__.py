@@ -1,0 +1,4 @@
+"""Reads the values that were missed during an outage.
+
+Start with `gap`.
+"""

@@ -1,0 +1,4 @@
+"""Reads the data types that a server defines.
+
+Start with `custom_types`.
+"""

@@ -1,0 +1,4 @@
+"""Finds the variables of a server.
+
+Start with `tag_finder`.
+"""

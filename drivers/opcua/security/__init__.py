@@ -1,0 +1,4 @@
+"""Certificates, security policies and logins.
+
+Start with `certificates`.
+"""

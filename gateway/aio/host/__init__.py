@@ -1,0 +1,4 @@
+"""The process: its event loop, memory, children and logs.
+
+Start with `loop`.
+"""

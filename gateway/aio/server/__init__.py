@@ -1,0 +1,4 @@
+"""Accepts connections and datagrams.
+
+Start with `listener`.
+"""

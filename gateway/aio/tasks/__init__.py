@@ -1,0 +1,4 @@
+"""Runs, paces and cancels tasks and threads.
+
+Start with `supervisor`.
+"""

@@ -1,0 +1,4 @@
+"""Moves bytes over TCP, UDP and serial ports.
+
+Start with `pump`.
+"""

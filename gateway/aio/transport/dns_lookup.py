@@ -1,0 +1,46 @@
+"""Host name resolution in which an unresponsive DNS server blocks nothing else."""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import Final
+
+from gateway.aio.environment import current_environment
+from gateway.aio.tasks.blocking_call import BlockingCall
+
+
+class Lookup:
+    """Resolves one host name, one lookup at a time, in a daemon thread that does not delay shutdown."""
+
+    def __init__(self, host: str, port: int) -> None:
+        self._host: Final = host
+        self._port: Final = port
+        self._environment: Final = current_environment()
+        self._is_address: Final = _is_address(host)
+        self._call: Final = BlockingCall(f"lookup of {host}", self._look_up)
+
+    @property
+    def is_in_progress(self) -> bool:
+        """Whether a lookup is in progress."""
+        return self._call.is_in_progress
+
+    async def addresses(self) -> list[str]:
+        """Return the host's addresses, preferred first. Raises `OSError`, usually `socket.gaierror`.
+
+        Cancelling the wait leaves the lookup running, and the next call gets its result.
+        """
+        return [self._host] if self._is_address else await self._call.result()
+
+    def _look_up(self) -> list[str]:
+        try:
+            return self._environment.resolve(self._host, self._port)
+        except UnicodeError as error:
+            raise OSError(f"{self._host!r} is not a valid host name: {error}") from None
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,4 @@
+"""Logins, sessions, tokens and users.
+
+Start with `access`.
+"""

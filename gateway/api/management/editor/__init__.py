@@ -1,0 +1,4 @@
+"""Routes that edit the configuration.
+
+Start with `configuration`.
+"""

@@ -1,0 +1,4 @@
+"""The HTTP and WebSocket servers.
+
+Start with `web_server`.
+"""

@@ -1,0 +1,89 @@
+"""The TLS context of a local server. A new certificate takes effect with the next connection."""
+
+from __future__ import annotations
+
+import logging
+import ssl
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.aio.host.children import python_command, run_child
+from gateway.aio.server.renewable_context import RenewableContext
+from gateway.api.certificates import AUTHORITY, CertificateInfo
+from gateway.core.errors import GatewayError
+
+_log = logging.getLogger("gateway.tls")
+
+
+class NoCertificateError(GatewayError):
+    """No usable certificate is available."""
+
+
+def _new_context() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.set_alpn_protocols(["http/1.1"])
+    return context
+
+
+class ServerTls:
+    """Manages a server's certificate and the TLS context that all its connections share."""
+
+    def __init__(self, directory: Path) -> None:
+        """`directory` is where the server stores its certificate."""
+        self._directory: Final = directory
+        self._names: tuple[str, ...] = ()
+        self.context: Final = RenewableContext(ssl.PROTOCOL_TLS_SERVER)
+        self.context.current = _new_context()
+        self.info: CertificateInfo | None = None
+        self.changed: Callable[[], None] = lambda: None  # called when the certificate has changed
+
+    async def prepare(self, names: Iterable[str]) -> CertificateInfo:
+        """Load a certificate for these names, generating or renewing it if necessary.
+
+        Raises `NoCertificateError`.
+        """
+        self._names = tuple(names)
+        return self._use(await self._run_helper("prepare"))
+
+    async def install(self, certificate: bytes, key: bytes) -> CertificateInfo:
+        """Install and use the site's own certificate.
+
+        Raises `NoCertificateError` with the reason if it is invalid.
+        """
+        return self._use(await self._run_helper("install", certificate + b"\0" + key))
+
+    async def remove_custom(self) -> CertificateInfo:
+        """Remove the site's own certificate and switch back to a generated one."""
+        return self._use(await self._run_helper("remove"))
+
+    def authority(self) -> bytes | None:
+        """Return the PEM certificate of the local CA that signs generated certificates, or None if there is
+        none.
+        """
+        try:
+            return (self._directory / AUTHORITY).read_bytes()
+        except OSError:
+            return None
+
+    async def _run_helper(self, action: str, data: bytes = b"") -> CertificateInfo:
+        command = python_command("-m", "gateway.api.certificates", action, str(self._directory), *self._names)
+        child = await run_child(command, data)
+        if child.returncode:
+            raise NoCertificateError(child.stderr.decode(errors="replace").strip()[-500:])
+        return msgspec.json.decode(child.stdout, type=CertificateInfo)
+
+    def _use(self, info: CertificateInfo) -> CertificateInfo:
+        if info != self.info:
+            context = _new_context()
+            try:
+                context.load_cert_chain(info.file, info.key_file, password=lambda: b"")
+            except (OSError, ssl.SSLError) as error:
+                raise NoCertificateError(f"{info.file} cannot be used: {error}") from error
+            self.context.current, self.info = context, info
+            self.changed()
+            _log.info("certificate", extra={"names": " ".join(info.names), "sha256": info.sha256})
+        return info

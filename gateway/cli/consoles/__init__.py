@@ -1,0 +1,4 @@
+"""The commands that run the console.
+
+Start with `console`.
+"""

@@ -1,0 +1,4 @@
+"""The commands that check a configuration.
+
+Start with `check`.
+"""

@@ -1,0 +1,4 @@
+"""The commands that install the systemd service.
+
+Start with `service`.
+"""

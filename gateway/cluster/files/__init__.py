@@ -1,0 +1,4 @@
+"""Stores and exchanges the content of files.
+
+Start with `contents`.
+"""

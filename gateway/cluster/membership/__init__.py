@@ -1,0 +1,4 @@
+"""Admits and excludes members.
+
+Start with `admission`.
+"""

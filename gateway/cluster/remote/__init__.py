@@ -1,0 +1,4 @@
+"""The parts of a client of the cluster.
+
+Start with `link`.
+"""

@@ -1,0 +1,4 @@
+"""Runs one member of the cluster.
+
+Start with `member`.
+"""

@@ -1,0 +1,4 @@
+"""The gRPC services of the storage platform.
+
+Start with `storage_service`.
+"""

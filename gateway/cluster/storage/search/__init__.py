@@ -1,0 +1,4 @@
+"""The label index and its queries.
+
+Start with `index`.
+"""

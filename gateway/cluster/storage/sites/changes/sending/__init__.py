@@ -1,0 +1,4 @@
+"""Sends changes to another site.
+
+Start with `sender`.
+"""

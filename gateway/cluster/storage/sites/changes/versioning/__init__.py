@@ -1,0 +1,4 @@
+"""Version vectors, and the origins that they count.
+
+Start with `versions`.
+"""

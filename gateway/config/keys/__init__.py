@@ -1,0 +1,4 @@
+"""Models of the keys that several sections share.
+
+Start with `publish`.
+"""

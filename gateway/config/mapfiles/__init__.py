@@ -1,0 +1,4 @@
+"""Reads device maps, document maps and their test cases.
+
+Start with `maps`.
+"""

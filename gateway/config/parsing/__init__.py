@@ -1,0 +1,4 @@
+"""Reads YAML, JSON and TOML into trees that know their positions.
+
+Start with `reader`.
+"""

@@ -1,0 +1,4 @@
+"""Finds the installed features and packages.
+
+Start with `features`.
+"""

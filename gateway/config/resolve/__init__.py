@@ -1,0 +1,4 @@
+"""Resolves the references between sections into a site.
+
+Start with `devices`.
+"""

@@ -1,0 +1,134 @@
+"""The field addresses of single tags, for state that is stored with its address."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Final
+
+import msgspec
+
+from gateway.config.resolve.outlines import discovered_address, link_entry
+from gateway.config.site import DeviceSpec, Site, TagSpec
+from gateway.config.tags.device_tags import per_template
+from gateway.core.identity import Entry, match
+from gateway.core.outputs import overlap, split_output
+from gateway.core.point import INTERNAL_PREFIX
+
+
+class FieldPoint(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The place of a tag or device, whatever its name. This is a stored format."""
+
+    link: Entry
+    station: str
+    address: str = ""  # empty for a device, and for a tag without an address
+    outputs: tuple[str, ...] = ()  # see `Device.field_outputs`
+    found_at: tuple[str, ...] = ()  # a discovered tag's output as other tags address it, which can change
+
+    def is_same_variable(self, other: FieldPoint) -> bool:
+        """Return whether two places differ at most in where discovery found them."""
+        return msgspec.structs.replace(self, found_at=other.found_at) == other
+
+
+class FieldPoints:
+    """Looks up the identities and places of one configuration. Nothing is computed before it is needed."""
+
+    def __init__(self, site: Site) -> None:
+        self._link_specs: Final = site.links
+        self.devices: Final = site.devices
+        self.identities: Final = site.identities
+        self.written_identities: Final = site.written_identities
+        self._successors: Final[dict[Entry, frozenset[str]]] = {}
+        self._writers: Final[dict[str, dict[str, list[tuple[str, list[str]]]]]] = {}  # see `_writers_on`
+
+    @cached_property
+    def links(self) -> dict[str, Entry]:
+        """The links and servers by name."""
+        return {name: link_entry(spec, self.devices) for name, spec in self._link_specs.items()}
+
+    def tag(self, name: str) -> TagSpec | None:
+        """Return the tag `device/tag`, or None if there is none."""
+        device, _, tag = name.partition("/")
+        return self.devices[device].tags.get(tag) if device in self.devices else None
+
+    def identity(self, name: str) -> str:
+        """Return the identity of a device or tag. An internal point follows the tag that it comes from."""
+        if not name.startswith(INTERNAL_PREFIX):
+            return self.identities.of(name)
+        source, space, rest = name.removeprefix(INTERNAL_PREFIX).partition(" ")
+        return f"{INTERNAL_PREFIX}{self.identities.of(source)}{space}{rest}"
+
+    def owner(self, identity: str) -> str | None:
+        """Return the name of the device or tag that has an identity, or None."""
+        name = self.identities.name_of(identity)
+        return name if name is not None and (name in self.devices or self.tag(name) is not None) else None
+
+    def of(self, name: str) -> FieldPoint | None:
+        """Return the place of a device or tag, or None if it has no link."""
+        device, tag = self.devices.get(name.partition("/")[0]), self.tag(name)
+        if device is None or device.link not in self.links:
+            return None
+        link, station = self.links[device.link], self._station(device)
+        if tag is None:
+            return FieldPoint(link, station)
+        return FieldPoint(link, station, _address(device, tag), _outputs(device, tag), _found_at(device, tag))
+
+    def readers(self, place: FieldPoint) -> Iterator[str]:
+        """Yield the tags that have the address of a stored place."""
+        links = self._links_after(place.link) if place.address else ()
+        for device in self.devices.values():
+            if device.link in links and self._station(device) == place.station:
+                for name, tag in device.tags.items():
+                    if _address(device, tag) == place.address:
+                        yield f"{device.name}/{name}"
+
+    def writers(self, place: FieldPoint) -> Iterator[str]:
+        """Yield the tags whose commands reach an output of a stored place, some of them repeatedly."""
+        for output in (*place.outputs, *place.found_at):
+            whole, steps = split_output(output)
+            for link in sorted(self._links_after(place.link)):
+                for name, other_steps in self._writers_on(link).get(whole, ()):
+                    if overlap(steps, other_steps):
+                        yield name
+
+    def _station(self, device: DeviceSpec) -> str:
+        return self._link_specs[device.link].model.field_address_of(device.name, device.model)
+
+    def _links_after(self, link: Entry) -> frozenset[str]:
+        """Return the successor of a stored link, and all links to the same peer."""
+        if link not in self._successors:
+            links = self.links.values()
+            same = [other.name for other in links if link.address and other.address == link.address]
+            self._successors[link] = frozenset([*same, *match([link], links).values()])
+        return self._successors[link]
+
+    def _writers_on(self, link: str) -> dict[str, list[tuple[str, list[str]]]]:
+        """Return the writable tags of a link by address, each with the part of it that it writes."""
+        if link not in self._writers:
+            writers = self._writers[link] = {}
+            for device in self.devices.values():
+                for tag in per_template(device.tags, _writable) if device.link == link else ():
+                    for output in (*_outputs(device, tag), *_found_at(device, tag)):
+                        whole, steps = split_output(output)
+                        writers.setdefault(whole, []).append((f"{device.name}/{tag.name}", steps))
+        return self._writers[link]
+
+
+def _writable(specs: Mapping[str, TagSpec]) -> Sequence[TagSpec]:
+    return [spec for spec in specs.values() if spec.point.writable]
+
+
+def _address(device: DeviceSpec, tag: TagSpec) -> str:
+    return discovered_address(device, tag) or tag.model.field_address()
+
+
+def _found_at(device: DeviceSpec, tag: TagSpec) -> tuple[str, ...]:
+    is_found = tag.point.writable and discovered_address(device, tag)
+    return tuple(device.model.field_outputs(tag.model)) if is_found else ()
+
+
+def _outputs(device: DeviceSpec, tag: TagSpec) -> tuple[str, ...]:
+    if tag.point.writable and (address := discovered_address(device, tag)):
+        return (f"{device.model.field_address()} {address}",)
+    outputs = device.model.field_outputs(tag.model) if tag.point.writable else ()
+    return tuple([output.replace("{device}", device.name) for output in outputs])

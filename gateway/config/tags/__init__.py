@@ -1,0 +1,4 @@
+"""Compact representations of the tags of devices.
+
+Start with `tag_spec`.
+"""

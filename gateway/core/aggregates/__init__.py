@@ -1,0 +1,4 @@
+"""Sums, counters and other functions over time.
+
+Start with `time_functions`.
+"""

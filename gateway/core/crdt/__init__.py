@@ -1,0 +1,4 @@
+"""Replicated values, and the resolution of their conflicts.
+
+Start with `replica`.
+"""

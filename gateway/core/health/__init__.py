@@ -1,0 +1,4 @@
+"""The state and the figures that components report.
+
+Start with `components`.
+"""

@@ -1,0 +1,4 @@
+"""Patterns, and indexes that find names by them.
+
+Start with `pattern`.
+"""

@@ -1,0 +1,4 @@
+"""What the kernel knows about a redundant pair.
+
+Start with `duty`.
+"""

@@ -1,0 +1,4 @@
+"""Delays and rates.
+
+Start with `backoff`.
+"""

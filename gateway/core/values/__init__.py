@@ -1,0 +1,4 @@
+"""Converts between a device's values and a tag's.
+
+Start with `conversion`.
+"""

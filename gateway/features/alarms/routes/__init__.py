@@ -1,0 +1,4 @@
+"""The API of alarms.
+
+Start with `api`.
+"""

@@ -1,0 +1,4 @@
+"""Alarms about the gateway and its connections.
+
+Start with `system_alarms`.
+"""

@@ -1,0 +1,60 @@
+"""The system alarm `GATEWAY:data lost`, which is active while data losses are unacknowledged."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from gateway.core.alarms import AlarmPriority, Alarms, AlarmState, Fault, ReportedAlarms
+from gateway.core.errors import StorageError
+from gateway.core.health.accounting import DataLoss
+from gateway.core.tasks import Launch
+from gateway.pipeline.delivery.losses import LossRegister
+
+_log = logging.getLogger("gateway.alarms")
+
+_PART: Final = "data"
+_CODE: Final = "lost"
+CONDITION: Final = f"{_PART} {_CODE}"
+
+
+class LossAlarm:
+    """Keeps the alarm and the register in step, so that one acknowledgement in either is enough."""
+
+    def __init__(self, losses: LossRegister, launch: Launch) -> None:
+        self._losses: Final = losses
+        self._launch: Final = launch
+        self._shown: tuple[DataLoss, ...] = ()  # the losses when the alarm was last seen unacknowledged
+        self._is_busy = False
+        self._must_retry = False  # the alarm list could not save the acknowledgement
+
+    def update(self, alarms: Alarms, reported: ReportedAlarms, gateway: str) -> None:
+        """Raise or clear the alarm, or pass on an acknowledgement. Call it every second."""
+        if self._is_busy:
+            return
+        state = alarms.find(f"{gateway}:{CONDITION}")
+        if state is not None and state.is_active and (state.is_acknowledged or not self._losses.has_findings):
+            self._is_busy = True
+            self._launch("acknowledge data losses", self._clear(alarms, reported, state))
+        elif self._losses.has_findings:
+            self._shown, self._must_retry = self._losses.current(), False
+            fault = Fault(code=_CODE, text=self._losses.describe(), priority=AlarmPriority.HIGH)
+            reported.report(gateway, [fault], part=_PART)
+        elif state is not None and self._must_retry and self._losses.is_saved:
+            self._is_busy = True
+            self._launch("acknowledge data losses", self._clear(alarms, reported, state))
+
+    async def _clear(self, alarms: Alarms, reported: ReportedAlarms, state: AlarmState) -> None:
+        """Clear the alarm. Losses that remain raise it again."""
+        self._must_retry = False
+        try:
+            if state.is_acknowledged:
+                await self._losses.acknowledge(by=state.changed_by, why=state.comment, shown=self._shown)
+            elif self._shown and (by := self._losses.acknowledged_by):
+                rejection = await alarms.acknowledge(state.name, by=by)
+                self._must_retry = bool(rejection) and state.is_active
+        except StorageError as error:
+            _log.error("cannot acknowledge the data losses", extra={"reason": str(error)})
+        finally:
+            self._is_busy = False
+        reported.report(state.source, [], part=_PART)

@@ -1,0 +1,202 @@
+"""System alarms: reports persistent problems from the health model to the alarm engine."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from gateway.api.ports import Configuration, Ports, UplinkMessages
+from gateway.change import restart_state
+from gateway.config.site import Site
+from gateway.core.abilities import implements
+from gateway.core.alarms import (
+    CONNECTION_PART,
+    ActiveFaults,
+    AlarmPriority,
+    Alarms,
+    Fault,
+    FaultyDevices,
+    ReportedAlarms,
+    SiteProblems,
+)
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.health.components import ComponentKind
+from gateway.core.service import Service
+from gateway.features.alarms.enabled import has_loss_alarm, has_system_alarms
+from gateway.features.alarms.system.connection_alarms import ConnectionAlarms
+from gateway.features.alarms.system.loss_alarm import LossAlarm
+from gateway.features.alarms.system.restored_alarms import Group, Key, RestoredAlarms
+from gateway.features.alarms.system.system_faults import (
+    HOLD_NS,
+    SystemFault,
+    backlog_faults,
+    component_faults,
+    site_faults,
+    unhealthy_components,
+)
+from gateway.pipeline.delivery.losses import LossRegister
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.status.model import HealthReport
+from gateway.pipeline.status.status import Status
+from gateway.pipeline.views.source import UplinkStatus
+
+CHECK_EVERY_NS: Final = 5 * NS_PER_S
+CLOCK_ALARM_DELAY_NS: Final = 900 * NS_PER_S  # synchronising the clock takes a while after a start
+
+
+class _ObservedFault(msgspec.Struct):
+    since_ns: int
+    last_ns: int
+    fault: SystemFault
+
+    @property
+    def is_alarm(self) -> bool:
+        return self.last_ns - self.since_ns >= self.fault.after_ns
+
+
+class SystemAlarms(Service[object]):
+    """Raises system alarms by checking the health model every few seconds.
+
+    Every site has this service. It is idle if the site has no alarms.
+    """
+
+    def __init__(
+        self,
+        *,
+        site: Callable[[], Site],
+        report: Callable[[], HealthReport],
+        uplinks: Callable[[], Iterable[UplinkStatus]],
+        sites: Callable[[], SiteProblems | None],
+        start_failure: Callable[[], str | None],
+        alarms: Callable[[], ReportedAlarms | None],
+        clock: Clock,
+        losses: LossAlarm | None = None,
+    ) -> None:
+        """`start_failure` behaves like `Configuration.start_failure`."""
+        self._site: Final = site
+        self._report: Final = report
+        self._uplinks: Final = uplinks
+        self._sites: Final = sites
+        self._start_failure: Final = start_failure
+        self._alarms: Final = alarms
+        self._clock: Final = clock
+        self._losses: Final = losses
+        self._reported_start: object = None
+        self._seen: dict[Key, _ObservedFault] = {}
+        self._check_ns = 0
+        self._restored: Final = RestoredAlarms()
+        self._connections: Final = ConnectionAlarms()
+
+    async def start(self, section: object) -> None:
+        """Do nothing: all the work is in `each_second`."""
+
+    async def reload(self, section: object) -> bool:  # noqa: ARG002 - each check reads the active site
+        """Accept any new configuration; there is nothing to reload."""
+        return True
+
+    async def stop(self) -> None:
+        """Do nothing: the service holds no resources."""
+
+    def each_second(self) -> None:
+        """Report the current faults to the engine."""
+        now_ns, alarms = self._clock.monotonic_ns(), self._alarms()
+        if alarms is None or not has_loss_alarm(self._site()):
+            return
+        if has_system_alarms(self._site()):
+            if now_ns >= self._check_ns:
+                self._check(alarms, now_ns)
+            self._report_start(alarms)
+        elif isinstance(alarms, ActiveFaults):  # a reload or restart may have disabled the others
+            gateway = self._site().name
+            for part in ("", restart_state.NAME, *(kind.value for kind in ComponentKind)):
+                if alarms.active_faults(gateway, part=part):
+                    alarms.report(gateway, [], part=part)
+            self._reported_start = None
+        reported = alarms
+        if self._losses is not None and implements(alarms, Alarms):
+            self._losses.update(alarms, reported, self._site().name)
+
+    def _report_start(self, alarms: ReportedAlarms) -> None:
+        """Raise or clear the alarm about a failed start. This also clears the alarm of an earlier run."""
+        gateway, failure = self._site().name, self._start_failure()
+        if failure is None or self._reported_start == (alarms, gateway, failure):
+            return
+        self._reported_start = alarms, gateway, failure
+        fault = Fault(code="start failed", text=failure, priority=AlarmPriority.HIGH)
+        alarms.report(gateway, [fault] if failure else [], part=restart_state.NAME)
+
+    def _check(self, alarms: ReportedAlarms, now_ns: int) -> None:
+        self._check_ns = now_ns + CHECK_EVERY_NS
+        if isinstance(alarms, ActiveFaults):
+            self._restored.adopt(alarms, self._site(), now_ns, raised=self._raised_faults())
+        groups: dict[Group, list[Fault]] = {group: [] for group, _ in self._seen}
+        groups |= {group: [] for group, _ in self._restored.faults()}
+        report = self._report()
+        self._update(report, now_ns)
+        raised = self._raised_faults()
+        current = {key: seen.fault for key, seen in self._seen.items() if seen.last_ns == now_ns}
+        self._restored.update(report, now_ns, faults=current, raised=raised)
+        for group, fault in self._restored.faults():
+            groups[group].append(fault)
+        for (group, code), system_fault in raised.items():
+            groups.setdefault(group, []).append(
+                Fault(code=code, text=system_fault.text, priority=system_fault.priority)
+            )
+        for (source, part), faults in groups.items():
+            alarms.report(source, faults, part=part)
+        if isinstance(alarms, FaultyDevices):
+            active = alarms.faulty_devices(CONNECTION_PART)
+            for device, faults in self._connections.update(self._site(), report, active, now_ns).items():
+                alarms.report(device, faults, part=CONNECTION_PART)
+
+    def _raised_faults(self) -> dict[Key, SystemFault]:
+        return {key: seen.fault for key, seen in self._seen.items() if seen.is_alarm}
+
+    def _update(self, report: HealthReport, now_ns: int) -> None:
+        for fault in self._faults(report):
+            key = (fault.source, fault.part), fault.code
+            previous = self._seen.get(key)
+            self._seen[key] = _ObservedFault(now_ns if previous is None else previous.since_ns, now_ns, fault)
+        # A component that alternates between failing states has not recovered. Its fault keeps its start
+        # time, and its alarm stays active, until the component works or has another alarm.
+        current = [seen for seen in self._seen.values() if seen.last_ns == now_ns]
+        unreported = unhealthy_components(report) - {
+            seen.fault.component for seen in current if seen.is_alarm
+        }
+        for key, seen in list(self._seen.items()):
+            if seen.fault.component in unreported and not seen.fault.is_outage:
+                continue
+            if seen.last_ns < now_ns and (not seen.is_alarm or now_ns - seen.last_ns >= HOLD_NS):
+                del self._seen[key]
+
+    def _faults(self, report: HealthReport) -> Iterator[SystemFault]:
+        site = self._site()
+        yield from component_faults(report, site)
+        yield from backlog_faults(self._uplinks())
+        if (sites := self._sites()) is not None:
+            yield from site_faults(*sites.site_problems())
+        if not self._clock.is_synchronised() and site.journal.unsynchronised != "trust":
+            text = "the clock is not synchronised: timestamps may be wrong"
+            yield SystemFault(source=site.name, code="clock", text=text, after_ns=CLOCK_ALARM_DELAY_NS)
+
+
+def create(ports: Ports) -> SystemAlarms:
+    """Create the `own alarms` service, which raises system alarms."""
+    return SystemAlarms(
+        site=ports.site,
+        report=ports.host(Status).model.report,
+        uplinks=ports.host(UplinkMessages).status,
+        sites=partial(ports.service, SiteProblems),
+        start_failure=ports.host(Configuration).start_failure,
+        alarms=partial(ports.service, ReportedAlarms),
+        clock=ports.site_clock,
+        losses=LossAlarm(ports.host(LossRegister), ports.supervisor.launch),
+    )
+
+
+def settings(_compiled: Compiled) -> object:
+    """Return a constant, so that every site has the service."""
+    return True

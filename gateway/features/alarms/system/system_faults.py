@@ -1,0 +1,138 @@
+"""Derives the faults for system alarms from a health report."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from gateway.config.site import Site
+from gateway.core.alarms import AlarmPriority, link_source, site_source, uplink_source
+from gateway.core.clock import NS_PER_S
+from gateway.core.health.components import JOURNAL_NAME, ComponentKind, ComponentState
+from gateway.pipeline.status.model import HealthReport
+from gateway.pipeline.status.verdicts import Verdict
+from gateway.pipeline.views.source import UplinkStatus
+
+# delay before a fault is raised or cleared, so that flapping causes only one alarm
+HOLD_NS: Final = 30 * NS_PER_S
+UPLINK_NS: Final = 300 * NS_PER_S  # long enough that a broker restart raises no alarm
+OLD_BACKLOG_S: Final = 3600.0
+CODE_CHARACTERS_MAX: Final = 80
+UPLINK_PART: Final = "line"  # distinguishes connection alarms from an uplink's budget alarms
+
+_NUMBER: Final = re.compile(r"\d[\d.,:]*")
+_HEALTHY: Final = frozenset({ComponentState.OK, ComponentState.STANDBY})
+_NOT_CONNECTED: Final = frozenset({ComponentState.DOWN, ComponentState.STARTING})
+
+
+class SystemFault(msgspec.Struct, frozen=True, kw_only=True):
+    """A current fault of the gateway itself. Its alarm is named `source:part code`."""
+
+    source: str
+    part: str = ""
+    code: str
+    text: str
+    priority: AlarmPriority = AlarmPriority.MEDIUM
+    after_ns: int = HOLD_NS  # it becomes an alarm when it has lasted this long
+    component: str = ""  # ID of the failing component, if there is one
+    is_outage: bool = False  # holds only while the component is down, not while it fails in another way
+
+
+def component_faults(report: HealthReport, site: Site) -> Iterator[SystemFault]:
+    """Yield a fault for each failing component, and one for all certificates that expire soon."""
+    expiring = [text for verdict in report.verdicts for text in _certificate_warnings(verdict)]
+    if expiring:
+        yield SystemFault(source=site.name, code="certificate", text="; ".join(expiring), after_ns=0)
+    for verdict in report.verdicts:
+        if verdict.state not in _HEALTHY and (fault := _fault_of(verdict, site)) is not None:
+            yield msgspec.structs.replace(fault, component=verdict.facts.id)
+
+
+def unhealthy_components(report: HealthReport) -> set[str]:
+    """Return the ids of the components that are degraded, down or starting."""
+    return {verdict.facts.id for verdict in report.verdicts if verdict.state not in _HEALTHY}
+
+
+def component_code(name: str) -> str:
+    """Convert a component's name to a valid alarm code."""
+    return name.replace("/", " ")[:CODE_CHARACTERS_MAX]
+
+
+def _fault_of(verdict: Verdict, site: Site) -> SystemFault | None:
+    kind, name = verdict.facts.kind, verdict.facts.name
+    is_down = verdict.state in _NOT_CONNECTED
+    because = f": {verdict.reason}" if verdict.reason else ""
+    is_link = kind in {ComponentKind.LINK, ComponentKind.SERVER} and name in site.links
+    if is_link and is_down:
+        text = f"link {name} is down{because}"
+        return SystemFault(
+            source=link_source(name), code="down", text=text, priority=AlarmPriority.HIGH, is_outage=True
+        )
+    is_uplink = kind is ComponentKind.UPLINK and name in site.uplinks
+    if is_uplink and is_down:
+        text = f"uplink {name} is down{because}"
+        return SystemFault(
+            source=uplink_source(name),
+            part=UPLINK_PART,
+            code="down",
+            text=text,
+            after_ns=UPLINK_NS,
+            is_outage=True,
+        )
+    if kind is ComponentKind.SITE and is_down:
+        text = f"site {name} is unreachable{because}"
+        return SystemFault(
+            source=site_source(name), code="not reached", text=text, after_ns=UPLINK_NS, is_outage=True
+        )
+    if not verdict.state.is_problem or _has_other_alarm(verdict, site=site.site):
+        return None
+    text = verdict.sentence
+    if kind is ComponentKind.JOURNAL and name == JOURNAL_NAME:
+        text = f"the journal is {verdict.state.value}{because}"
+        return SystemFault(
+            source=site.name, code="disk", text=text, priority=AlarmPriority.URGENT, after_ns=0
+        )
+    if is_link:
+        return SystemFault(source=link_source(name), code="degraded", text=text)
+    if is_uplink:
+        return SystemFault(source=uplink_source(name), part=UPLINK_PART, code="degraded", text=text)
+    priority = AlarmPriority.HIGH if is_down else AlarmPriority.MEDIUM
+    code = component_code(name)
+    return SystemFault(source=site.name, part=kind.value, code=code, text=text, priority=priority)
+
+
+def _has_other_alarm(verdict: Verdict, *, site: str) -> bool:
+    """Return whether the finding has a more specific alarm, or needs none."""
+    facts = verdict.facts
+    if facts.kind is ComponentKind.SITE:
+        return facts.name == site  # see `site_faults`
+    if facts.kind is ComponentKind.SERVICE:
+        # `surroundings` covers the clock and certificates. The others raise their own alarms.
+        is_covered = facts.name in {"surroundings", "configuration", "losses"}
+        return is_covered or _certificate_warnings(verdict) == verdict.reason.split("; ")
+    return facts.kind is ComponentKind.RECIPIENT  # covered by the alarm `notify NAME:failing`
+
+
+def _certificate_warnings(verdict: Verdict) -> list[str]:
+    if verdict.facts.kind is not ComponentKind.SERVICE or verdict.state is not ComponentState.DEGRADED:
+        return []
+    return [text for text in verdict.reason.split("; ") if "certificate" in text]
+
+
+def backlog_faults(uplinks: Iterable[UplinkStatus]) -> Iterator[SystemFault]:
+    """Yield a fault for each uplink with an old backlog, even if it makes progress."""
+    for uplink in uplinks:
+        if (uplink.backlog_age_s or 0) > OLD_BACKLOG_S:
+            text = f"the backlog of uplink {uplink.name} is more than an hour old"
+            yield SystemFault(source=uplink_source(uplink.name), part=UPLINK_PART, code="backlog", text=text)
+
+
+def site_faults(site: str, problems: Iterable[str]) -> Iterator[SystemFault]:
+    """Yield a fault for each problem between this site and the others."""
+    for problem in problems:
+        # the code stays the same while only the numbers change
+        code = _NUMBER.sub("#", problem)[:CODE_CHARACTERS_MAX]
+        yield SystemFault(source=site_source(site), code=code, text=problem, priority=AlarmPriority.HIGH)

@@ -1,0 +1,4 @@
+"""Checks routes, and warns of likely mistakes.
+
+Start with `edit_checks`.
+"""

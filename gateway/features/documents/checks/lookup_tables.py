@@ -1,0 +1,137 @@
+"""Reads the CSV tables of `lookup` steps, in the dialects that spreadsheet programs save.
+
+Error messages name rows and columns but quote no cells, because a table may hold patient numbers.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Final
+
+from gateway.config.document_edits import Lookup
+from gateway.config.parsing.scalars import choice
+from gateway.core.encoding.text_files import decode_file
+from gateway.core.errors import ConfigError
+from gateway.pipeline.plan.tables.tag_cells import clean_cell
+from gateway.pipeline.plan.tables.tag_sheet import csv_rows
+from gateway.pipeline.plan.tables.workbook import Row, is_workbook
+
+# Limit (Documents): Rows below the header of a `lookup` table.
+# Beyond: The configuration is rejected.
+ROWS_MAX: Final = 1_000_000
+_SEPARATORS: Final = ",;\t|"
+_USUAL_TITLES: Final = frozenset({"old", "from", "key", "source", "local", "code", "input"})
+_SAMPLE_CHARACTERS: Final = 100_000
+_SEPARATOR_LINE: Final = re.compile(r'"?sep=(.)"?\r?\n')  # tells Excel the separator
+_SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|NV|WERT!|BEZUG!)")
+_ROUNDED_NUMBER: Final = re.compile(r"\d[.,]\d+E\+\d\d")  # as a spreadsheet saves a long identifier
+
+
+def read_lookup_table(data: bytes, lookup: Lookup, warn: Callable[[str, str], None]) -> dict[str, str]:
+    """Return the table as old value → new value. `warn` is called with the found and expected texts.
+
+    Raises `ValueError` in the form "found …, expected …".
+    """
+    name = lookup.table
+    if is_workbook(data):
+        raise ValueError(f"found a workbook in {name}, expected a CSV table: save it as CSV UTF-8")
+    try:
+        text, encoding, guessed_line, _ = decode_file(data, name)
+        if guessed_line:
+            warn(f"text in {name} that is not UTF-8 and is read as {encoding}", "a table saved as CSV UTF-8")
+        return _table(_rows(text.removesuffix("\x1a"), name), lookup, warn)
+    except ConfigError as error:
+        position, _, reason = str(error).partition(": found ")
+        found, _, expected = reason.partition(", expected ")
+        raise ValueError(f"found {found} in {position}, expected {expected or 'CSV UTF-8'}") from None
+
+
+def _rows(text: str, name: str) -> Iterator[Row]:
+    def fit(separator: str) -> tuple[bool, int]:
+        """Return whether the header has several cells, and how many of the first rows have as many."""
+        rows = csv_rows(text[:_SAMPLE_CHARACTERS], separator, name, is_strict=False)
+        widths = [len(row.cells) for row in islice(rows, 100)] or [0]
+        return widths[0] > 1, widths.count(widths[0])
+
+    if declared := _SEPARATOR_LINE.match(text):
+        return csv_rows("\n" + text[declared.end() :], declared[1], name, is_strict=True)
+    return csv_rows(text, max(_SEPARATORS, key=fit), name, is_strict=True)
+
+
+def _table(rows: Iterator[Row], lookup: Lookup, warn: Callable[[str, str], None]) -> dict[str, str]:
+    name = lookup.table
+    titles = [clean_cell(cell) for cell in next(rows, Row(1, [])).cells]
+    while titles and not titles[-1]:
+        titles.pop()
+    key_index, value_index = _columns(titles, lookup)
+    if lookup.key is None and lookup.value is None:
+        expected = "a header such as old,new, or `key` with the title of a column"
+        if re.search(r"\d", "".join(titles)):
+            warn(
+                f"digits in the first row of {name}, which is read as the header and not looked up", expected
+            )
+        elif lookup.missing == "keep" and titles[0].casefold() not in _USUAL_TITLES:  # no error would show it
+            warn(f"a first row in {name} that may be data, but is read as the header", expected)
+    table: dict[str, str] = {}
+    first_rows: dict[str, int] = {}
+    for count, row in enumerate(rows, 1):
+        where = f"row {row.number} of {name}"
+        if count > ROWS_MAX:
+            raise ValueError(f"found more than {ROWS_MAX:,} rows in {name}, expected at most that many")
+        if len(row.cells) <= max(key_index, value_index) or any(map(str.strip, row.cells[len(titles) :])):
+            raise ValueError(
+                f"found {len(row.cells)} cells in {where}, expected {len(titles)} as in the header: put "
+                "quotes around a cell that contains the separator"
+            )
+        key, value = clean_cell(row.cells[key_index]), clean_cell(row.cells[value_index])
+        _check_cells(key, value, where)
+        if table.setdefault(key, value) != value:
+            raise ValueError(
+                f"found the key of row {first_rows[key]} again in {where} with another value, expected one "
+                "row for each key"
+            )
+        first_rows.setdefault(key, row.number)
+    if not table:
+        raise ValueError(f"found no row below the header of {name}, expected a row for each value")
+    return table
+
+
+def _check_cells(key: str, value: str, where: str) -> None:
+    if not key:
+        raise ValueError(f"found an empty key in {where}, expected a value: empty fields are not looked up")
+    for cell in (key, value):
+        if _SPREADSHEET_ERROR.fullmatch(cell):
+            raise ValueError(f"found the spreadsheet error {cell} in {where}, expected a value")
+        if _ROUNDED_NUMBER.fullmatch(cell):
+            raise ValueError(
+                f"found a number that a spreadsheet has rounded (as in 1.23E+15) in {where}, expected all "
+                "digits: format the column as text and enter them again"
+            )
+
+
+def _columns(titles: list[str], lookup: Lookup) -> tuple[int, int]:
+    """Return the indexes of the key column and the value column."""
+    if len(titles) < 2:
+        raise ValueError(
+            f"found fewer than two columns in {lookup.table}, expected a header such as old,new and a row "
+            "for each value"
+        )
+    value = None if lookup.value is None else _column(titles, lookup.value, lookup)
+    key = int(value == 0) if lookup.key is None else _column(titles, lookup.key, lookup)
+    if value is None and len(titles) > 2:
+        raise ValueError(
+            f"found {len(titles)} columns in {lookup.table}, expected `value` with the title of the column "
+            "that has the new values"
+        )
+    return key, 1 - key if value is None else value
+
+
+def _column(titles: list[str], title: str, lookup: Lookup) -> int:
+    indexes = [index for index, other in enumerate(titles) if other.casefold() == title.casefold()]
+    if len(indexes) > 1:
+        raise ValueError(f"found the column '{title}' twice in {lookup.table}, expected it once")
+    if not indexes:
+        raise ValueError(f"found no column '{title}' in {lookup.table}, expected {choice(title, titles)}")
+    return indexes[0]

@@ -1,0 +1,4 @@
+"""Routes documents and sends them.
+
+Start with `router`.
+"""

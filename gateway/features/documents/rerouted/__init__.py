@@ -1,0 +1,4 @@
+"""Moves waiting documents after a change of the routes.
+
+Start with `rerouting`.
+"""

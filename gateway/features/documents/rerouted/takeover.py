@@ -1,0 +1,159 @@
+"""Moves the waiting documents of another journal into the one that is in use."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from functools import partial
+
+import msgspec
+
+from gateway.core.documents.document import Document
+from gateway.disk.record import Position
+from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.sender import wait_committed
+from gateway.features.documents.missed.transfer import import_misses
+from gateway.features.documents.records import LANE, REFUSED, TAKEN_OVER, StoredDocument, id_text
+from gateway.features.documents.resending.edited import EditedDocuments
+from gateway.features.documents.resending.imports import ImportedAges, superseded_in
+from gateway.features.documents.resending.reading import next_chunk
+from gateway.features.documents.resending.receiver import ReceiverHistory
+from gateway.features.documents.resending.routing import ResendRules
+from gateway.features.documents.resending.subjects import VersionReader
+from gateway.features.documents.storage.decisions import LATER_ELSEWHERE, SUPERSEDED_AT_IMPORT, held_note
+from gateway.features.documents.storage.queue import DocumentQueue
+from gateway.features.documents.storage.store import DocumentStore
+
+_log = logging.getLogger("gateway.documents")
+
+
+async def import_queues(service: DocumentService, other: DocumentService, rules: ResendRules) -> None:
+    """Move each queue of `other` to `service`, in order. Neither may have senders. Raises `StorageError`.
+
+    The documents get new IDs, because two journals can use the same ones. This can be repeated after a crash:
+    documents that are already waiting in `service` are not copied again.
+    """
+    (store, worker), (source, _) = service.require_open(), other.require_open()
+    for opened in (store, source):
+        await wait_committed(opened.journal.save_cursors(LANE), opened)  # only committed records can be read
+    await _mark_own_dead_letters(service, other, rules)
+    ages = await worker.run(partial(ImportedAges, store, other))
+    await import_misses(store, source)
+    count = 0
+    for name, queue in source.queues.items():
+        if not queue.waiting:
+            continue
+        store.add_queue(name)
+        present = await worker.run(partial(_keys, store.queues[name]))
+        superseded = await _superseded(queue, source, other, rules)
+        waiting = queue.each_waiting()
+        while chunk := await worker.run(partial(next_chunk, waiting)):
+            copied = []
+            try:
+                for delivery in chunk:
+                    stored = delivery.stored
+                    if _key(stored) not in present:
+                        fields = await worker.run(partial(ages.fields, stored))
+                        stored = msgspec.structs.replace(stored, fields=fields)
+                        await _copy(
+                            _marked(stored) if stored.position in superseded else stored,
+                            name,
+                            service,
+                            source,
+                        )
+                        count += 1
+                    copied.append(delivery)
+            finally:
+                await wait_committed(store.journal.save_cursors(LANE), store)
+                for delivery in copied:
+                    queue.acknowledge(delivery, has_arrived=False)
+    await wait_committed(source.journal.save_cursors(LANE), source)
+    if count:
+        facts = {"from": str(source.directory), "documents": count}
+        _log.warning("waiting documents were imported from the other journal", extra=facts)
+
+
+async def _mark_own_dead_letters(
+    service: DocumentService, other: DocumentService, rules: ResendRules
+) -> None:
+    """Mark the dead letters of `service` that have a later version in `other`, for `retry` to omit."""
+    store, worker = service.require_open()
+    for queue in [queue for queue in store.queues.values() if queue.is_dead_letter]:
+        superseded = await _superseded(queue, store, other, rules)
+        waiting = queue.each_waiting()
+        while superseded and (chunk := await worker.run(partial(next_chunk, waiting))):
+            for delivery in chunk:
+                if delivery.stored.position in superseded:
+                    await service.wait_for_capacity()
+                    marked = msgspec.structs.replace(delivery, stored=_marked(delivery.stored))
+                    store.move(
+                        queue, marked, queue.name, note=held_note(LATER_ELSEWHERE, delivery.stored.note)
+                    )
+    await wait_committed(store.journal.save_cursors(LANE), store)
+
+
+async def _superseded(
+    queue: DocumentQueue, owner: DocumentStore, other: DocumentService, rules: ResendRules
+) -> set[Position]:
+    """Return the positions of the dead letters in a queue of `owner` that have a later version in `other`."""
+    if not queue.is_dead_letter:
+        return set()
+    source, worker = other.require_open()
+    name = queue.name.removesuffix(REFUSED)
+    history = ReceiverHistory(other, name, configured=rules.destinations)
+    unreadable: set[Position] = set()
+    readers = {
+        store: VersionReader(rules.types, store.spool, unreadable, EditedDocuments(rules, store, name))
+        for store in (source, owner)
+    }
+    positions = await worker.run(
+        partial(superseded_in, history, readers[source], _waiting(queue), readers[owner])
+    )
+    if unreadable:
+        facts = {"from": str(source.directory), "documents": len(unreadable)}
+        _log.warning("unreadable documents were not compared with other versions", extra=facts)
+    return positions
+
+
+def _marked(stored: StoredDocument) -> StoredDocument:
+    return msgspec.structs.replace(stored, fields={**stored.fields, SUPERSEDED_AT_IMPORT: "true"})
+
+
+def _waiting(queue: DocumentQueue) -> Iterator[StoredDocument]:
+    return (delivery.stored for delivery in queue.each_waiting())
+
+
+def _key(stored: StoredDocument) -> tuple[str, int]:
+    return stored.document.digest, stored.document.received_ns
+
+
+def _keys(queue: DocumentQueue) -> set[tuple[str, int]]:
+    return set(map(_key, _waiting(queue)))
+
+
+async def _copy(stored: StoredDocument, name: str, service: DocumentService, source: DocumentStore) -> None:
+    store, worker = service.require_open()
+    document = stored.document
+
+    def spool() -> Document:
+        with store.spool.start_object(document.type, received_ns=document.received_ns) as incoming:
+            for chunk in source.spool.chunks(document):
+                incoming.write(chunk)
+            return incoming.finish()
+
+    copy = document if document.data is not None else await worker.run(spool)
+    await service.wait_for_capacity()
+    store.put(
+        copy,
+        destinations=[name],
+        label=stored.label,
+        source=stored.source,
+        file_name=stored.file_name,
+        fields=stored.fields,
+        note=stored.note if name.endswith(REFUSED) else TAKEN_OVER,
+        translations=stored.translations,
+    )
+    sender = f"document {id_text(stored.id)} of {source.directory}"
+    service.trail.record_receipt(
+        store.journal.end(LANE), copy, source=stored.source, sender=sender, label=stored.label
+    )

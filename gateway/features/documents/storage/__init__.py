@@ -1,0 +1,4 @@
+"""Stores documents and their queues.
+
+Start with `store`.
+"""

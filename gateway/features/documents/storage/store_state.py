@@ -1,0 +1,117 @@
+"""Rebuilds what the document store knows about its records, from the journal and the files beside it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from gateway.core.errors import StorageError
+from gateway.disk.record import Position
+from gateway.features.documents.records import (
+    LANE,
+    LAYOUT,
+    REFUSED,
+    StoredDocument,
+    from_record,
+)
+from gateway.features.documents.storage.discarded import DiscardedQueues
+from gateway.features.documents.storage.ledger import MissedLedger
+from gateway.features.documents.storage.queue_set import Destination, QueueSet
+from gateway.features.documents.storage.references import References
+from gateway.features.documents.storage.repetitions import Repetitions
+from gateway.features.documents.storage.spool import Spool
+from gateway.features.documents.storage.unfinished import UnfinishedReplays
+from gateway.pipeline.journal.journal import Journal
+
+_RECENT_SEGMENTS: Final = 3  # read at each start; the last one is newly created
+
+
+class StoreState(msgspec.Struct, frozen=True, kw_only=True):
+    """The parts of a `DocumentStore` that must agree with its journal."""
+
+    journal: Journal
+    queues: QueueSet
+    spool: Spool
+    references: References
+    repetitions: Repetitions
+    missed: MissedLedger
+    discarded: DiscardedQueues
+    unfinished: UnfinishedReplays
+
+    def recover(self, destinations: Iterable[Destination], end: Position) -> Iterator[str]:
+        """Rebuild the state of a journal that ends at `end`, and yield messages for the operator. Blocks."""
+        self.journal.register([LAYOUT])
+        self.spool.open()
+        yield from self.queues.recover()
+        self.configure(destinations)
+        try:
+            self.missed.load(end)
+        except StorageError as error:
+            yield f"documents: {error}: the list of missed documents is rebuilt, without the expired ones"
+        self._rebuild_state()
+        try:
+            self.discarded.load()
+        except StorageError as error:
+            yield f"documents: {error}: use `replay` to send documents that `forget` discarded"
+        try:
+            self.unfinished.load()
+        except StorageError as error:
+            yield f"documents: {error}: repeat any `replay` that was interrupted"
+        if lost := self.references.digests() - self.spool.present():
+            yield f"documents: {len(lost)} objects are missing in {self.spool.directory}"
+        self.spool.remove_all_but(self.references.digests())
+        for queue in self.queues.values():
+            if queue.waiting and self.missed.is_used:
+                queue.discard_stray_copies()
+            if queue.waiting and not queue.is_configured:
+                yield f"documents: {queue.waiting} waiting for {queue.name}, which is no longer configured"
+
+    def configure(self, destinations: Iterable[Destination]) -> None:
+        """See `DocumentStore.configure`."""
+        self.queues.configure(destinations)
+        self.missed.is_used |= any(queue.is_optional for queue in self.queues.values())
+
+    def _rebuild_state(self) -> None:
+        """Read the journal to rebuild the queue counts, the duplicate index and the references since the last
+        save.
+        """
+        segments = self.journal.segments(LANE)
+        upto = self.references.read(segments)
+        recent = segments[-_RECENT_SEGMENTS:][0].after  # documents that a sender may repeat
+        segment_index = 0
+        starts = [recent, upto, *(queue.low for queue in self.queues.values())]
+        if self.missed.is_used:
+            starts.append(self.missed.saved_upto)
+        for stored in self.documents(after=min(starts)):
+            while segments[segment_index].last < stored.position:
+                segment_index += 1
+            if stored.document.data is None and stored.position > upto:
+                self.references.add(stored.document, stored.position, segments[segment_index])
+            self.remember(stored)
+            self.queues.recount(stored)
+
+    def remember(self, stored: StoredDocument) -> None:
+        """Add a record to the duplicate index and the list of missed documents."""
+        if stored.relocation is not None:
+            return
+        document, position, fields = stored.document, stored.position, stored.fields
+        self.repetitions.add(document, stored.destinations + stored.missed, position, fields=fields)
+        for name in stored.missed:  # as after a rejection, a duplicate is queued for it
+            self.repetitions.add(document, (name + REFUSED,), position, fields=fields)
+        self.missed.apply(stored)
+
+    def documents(self, *, after: Position, since_ns: int = 0) -> Iterator[StoredDocument]:
+        """See `DocumentStore.documents`."""
+        recent = [
+            segment.after for segment in self.journal.segments(LANE) if segment.last_time_ns >= since_ns
+        ]
+        after = max(after, recent[0]) if recent else after
+        reader = self.journal.reader(LANE, after)
+        try:
+            while not reader.is_at_end:
+                for record in reader.read():
+                    yield from_record(record)
+        finally:
+            reader.close()

@@ -1,0 +1,4 @@
+"""Downloads releases, and shares them with other gateways.
+
+Start with `fetching`.
+"""

@@ -1,0 +1,4 @@
+"""HTTP requests to the fleet server.
+
+Start with `web`.
+"""

@@ -1,0 +1,4 @@
+"""The installed release, and the gateway that runs it.
+
+Start with `record`.
+"""

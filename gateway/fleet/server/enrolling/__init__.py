@@ -1,0 +1,4 @@
+"""Admits gateways to the fleet.
+
+Start with `enrolments`.
+"""

@@ -1,0 +1,4 @@
+"""Stores the records of the fleet.
+
+Start with `records`.
+"""

@@ -1,0 +1,4 @@
+"""Requests to install an update, and when they may run.
+
+Start with `install_request`.
+"""

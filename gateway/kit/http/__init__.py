@@ -1,0 +1,4 @@
+"""HTTP clients and their authentication.
+
+Start with `http_client`.
+"""

@@ -1,0 +1,4 @@
+"""Executes commands, and reports their outcome.
+
+Start with `commands`.
+"""

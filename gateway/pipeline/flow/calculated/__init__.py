@@ -1,0 +1,4 @@
+"""Calculated tags, totals and detectors.
+
+Start with `virtual`.
+"""

@@ -1,0 +1,75 @@
+"""Persists the state of calculated tags, so that counters and detectors resume after a restart."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.core.point import Value
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
+from gateway.pipeline.translate.stored_units import convert_stored, is_any_unit_changed
+
+FILE: Final = "counters"
+SPANS: Final = "spans"  # separate file for time-window tags, which can be numerous
+
+
+class Count(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The last value of a tag whose quality was not bad."""
+
+    tag: str  # the identity of the tag
+    of: str  # signature of the calculation; the tag restarts if it changes
+    value: bool | int | float | str
+    basis: str = ""  # as in `StateKey`
+    units: tuple[str, ...] = ()  # that of a total, or those of a detector's inputs
+    follows: tuple[str, ...] = ()  # totals of the same basis that had no owner when this one began
+    merged: Count | None = None  # this total at the time when it was added to one of `follows`
+    span_ns: int | None = None  # of a total of spans: the start of the last one that it includes
+    before: bool | int | float | str | None = None  # the value before that span, in case it is corrected
+
+
+class CounterFile:
+    """The file that stores the state of calculated tags. All methods block."""
+
+    def __init__(self, filesystem: FileSystem, directory: Path, name: str = FILE) -> None:
+        self._file = AtomicFile(filesystem, directory / name)
+
+    def read(self) -> tuple[Count, ...]:
+        """Return the stored values. Raises `StorageError` if the file is corrupt."""
+        return self._file.read_json(tuple[Count, ...], default=())
+
+    def write(self, counts: Iterable[Count]) -> None:
+        """Write the values durably. Raises `StorageError` on failure."""
+        self._file.write(msgspec.json.encode(tuple(counts)))
+
+
+def count_of(point: VirtualPoint, value: float | str) -> Count:
+    """Return the record of a total's value, or of what a detector has learned."""
+    key = point.key
+    assert key is not None
+    units = key.units if point.detector is not None else (point.shown.point.unit,)
+    return Count(key.identity, key.signature, value, key.basis, units if any(units) else ())
+
+
+def saved_value(point: VirtualPoint, saved: Count | None) -> bool | int | float | str | None:
+    """Return saved state in the tag's current unit, or None if it does not fit the tag's calculation."""
+    key, unit = point.key, point.shown.point.unit
+    if saved is None or key is None or not key.is_same_calculation(saved.of, saved.basis):
+        return None
+    if point.detector is not None:
+        return None if is_any_unit_changed(saved.units, key.units) else saved.value
+    if not isinstance(point.start, float):
+        return saved.value
+    value = float(saved.value)  # JSON may have 5 for 5.0
+    converted = convert_stored(value, saved.units[0], unit) if saved.units not in {(), (unit,)} else None
+    return value if converted is None else converted
+
+
+def initial_value(point: VirtualPoint, counts: Mapping[str, Count]) -> Value:
+    """Return the saved state of a tag, or else its `start`. `counts` is by identity."""
+    value = None if point.key is None else saved_value(point, counts.get(point.key.identity))
+    return point.start if value is None else value

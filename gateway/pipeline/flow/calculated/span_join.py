@@ -1,0 +1,199 @@
+"""Calculates the tags whose inputs are results of the same spans, by joining those on the span's start."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+import msgspec
+
+from gateway.core.batch import Batch, Cause, Kind, all_columns
+from gateway.core.point import Layout
+from gateway.core.quality import BAD, NOT_YET_READ, SPAN_START
+from gateway.pipeline.flow.calculated.counters import Count
+from gateway.pipeline.flow.calculated.span_series import Arrival, SpanSeries, evaluate
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
+from gateway.pipeline.flow.expressions import ValueAndQuality
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.reporting.batch_rows import columns_of, item_at
+
+_NEVER_READ: Final[ValueAndQuality] = (None, BAD | NOT_YET_READ)
+
+
+class SpanJoin:
+    """The calculated tags that have a span grid. Performs no I/O."""
+
+    def __init__(self, plan: VirtualPlan, counts: Iterable[Count]) -> None:
+        saved = {count.tag: count for count in counts}
+        self._series: Final = [  # in dependency order
+            SpanSeries(point, None if point.key is None else saved.get(point.key.identity))
+            for point in plan.points
+            if point.grid is not None
+        ]
+        self._names: Final = [series.point.shown.point.name for series in self._series]
+        self._users: Final[dict[str, list[tuple[int, int]]]] = {}  # (series, input position) by input
+        for number, series in enumerate(self._series):
+            for position, source in enumerate(series.point.inputs):
+                self._users.setdefault(source.tag, []).append((number, position))
+        self.inputs: Final = {
+            layout: {
+                column: point.name for column, point in enumerate(layout.points) if point.name in self._users
+            }
+            for layout in plan.read
+            if layout.is_of_spans
+        }
+        self._outputs: Final = {
+            point.name: (layout, column)
+            for layout in plan.layouts
+            if layout.is_of_spans
+            for column, point in enumerate(layout.points)
+        }
+        self._changed: set[int] = set()  # series with new inputs
+        self._waiting: set[int] = set()  # series with an incomplete span
+        self._moved: list[int] = []  # series whose result a reload has moved to a new layout
+        self._current: dict[str, ValueAndQuality] = {}  # without overrides
+        self._forced: Mapping[str, ValueAndQuality] = {}
+        self._toggled: set[str] = set()  # tags whose override has changed
+
+    def add(self, batch: Batch) -> bool:
+        """Store results of windows, and return whether any is the first for its span."""
+        names, is_first = self.inputs.get(batch.layout, {}), False
+        arrival = None
+        for row, column in enumerate(columns_of(batch)):
+            if column not in names or (start_ns := item_at(batch.source_time_ns, row)) is None:
+                continue
+            if arrival is None or arrival.start_ns != start_ns:
+                time_quality = item_at(batch.time_quality, row) | SPAN_START
+                arrival = Arrival(start_ns, batch.cause, time_quality, batch.received_ns, batch.monotonic_ns)
+            is_first |= self._pass_on(
+                names[column], (batch.values[row], item_at(batch.quality, row)), arrival
+            )
+        return is_first
+
+    def _pass_on(self, name: str, value: ValueAndQuality, arrival: Arrival) -> bool:
+        if arrival.cause is not Cause.HISTORY:
+            self._current[name] = value
+        is_first = False
+        for number, position in self._users.get(name, ()):
+            is_first |= self._series[number].add(position, value, arrival)
+            self._changed.add(number)
+        return is_first
+
+    def check_waiting(self) -> None:
+        """Let the next call of `results` end the spans that have waited long enough."""
+        self._changed |= self._waiting
+        self._waiting = set()
+
+    def results(self, received_ns: int, monotonic_ns: int) -> list[Batch]:
+        """Return the results of the spans that are complete or corrected, oldest first."""
+        rows: dict[tuple[int, Cause, int, Layout], dict[int, ValueAndQuality]] = {}
+        while self._moved:
+            number = self._moved.pop()
+            if (latest := self._series[number].latest()) is not None:
+                (arrival, result), (layout, column) = latest, self._outputs[self._names[number]]
+                rows.setdefault((arrival.start_ns, Cause.INTEGRITY, arrival.time_quality, layout), {})[
+                    column
+                ] = result
+        queue = sorted(self._changed)
+        while queue:
+            number = heapq.heappop(queue)
+            series, name = self._series[number], self._names[number]
+            layout, column = self._outputs[name]
+            for arrival, result in series.calculate(monotonic_ns, self._forced):
+                rows.setdefault((arrival.start_ns, arrival.cause, arrival.time_quality, layout), {})[
+                    column
+                ] = result
+                for user, _ in self._users.get(name, ()):
+                    if user not in self._changed:
+                        self._changed.add(user)
+                        heapq.heappush(queue, user)
+                self._pass_on(name, result, arrival)
+            if series.is_pending:
+                self._waiting.add(number)
+        self._changed = set()
+        batches = []
+        for (start_ns, cause, time_quality, layout), results in sorted(
+            rows.items(), key=lambda row: row[0][0]
+        ):
+            batch = _event(layout, results, received_ns, monotonic_ns)
+            batch.source_time_ns, batch.cause, batch.time_quality = start_ns, cause, time_quality
+            batches.append(batch)
+        return batches
+
+    def counts(self) -> list[Count]:
+        """Return the values of `prev` to save."""
+        return [series.count() for series in self._series if series.point.is_saved]
+
+    def adopt_counts(self, counts: Mapping[str, Count]) -> None:
+        """Continue from another gateway's values of `prev`, by identity."""
+        for series in self._series:
+            if series.point.is_saved and (key := series.point.key) is not None and key.identity in counts:
+                series.adopt_count(counts[key.identity])
+
+    def adopt(self, other: SpanJoin, image: Image) -> None:
+        """After a reload, continue the unchanged tags of `other`, and give new tags the last span."""
+        previous = {series.point.reload_key: series for series in other._series}
+        self._forced = other._forced
+        self._current = {name: value for name, value in other._current.items() if name in self._users}
+        latest: dict[str, tuple[Arrival, ValueAndQuality]] = {}
+        for layout in self.inputs:
+            for reading in image.snapshot(layout).view().readings():
+                if (start_ns := reading.source_time_ns) is not None:
+                    arrival = Arrival(
+                        start_ns, Cause.INTEGRITY, SPAN_START, reading.received_ns, reading.monotonic_ns
+                    )
+                    latest[reading.point.name] = arrival, (reading.value, reading.quality)
+        for number, series in enumerate(self._series):
+            name, old = self._names[number], previous.get(series.point.reload_key)
+            self._changed.add(number)
+            if old is not None and old.continue_as(series.point):
+                self._series[number] = old
+                if (last := old.latest()) is not None:
+                    latest[name] = msgspec.structs.replace(last[0], cause=Cause.INTEGRITY), last[1]
+                if other._outputs.get(name) != self._outputs[name]:
+                    self._moved.append(number)
+                continue
+            if latest and series.point.is_saved:  # a new total starts with the next span
+                series.exclude_repetitions()
+            for position, source in enumerate(series.point.inputs):
+                if source.tag in latest:
+                    series.add(position, latest[source.tag][1], latest[source.tag][0])
+        self._current |= {name: value for name, (_, value) in latest.items()}
+
+    def force(self, values: Mapping[str, ValueAndQuality]) -> None:
+        """Set the operator overrides by tag. They replace the inputs of the spans that end from now on."""
+        self._toggled |= {
+            name for name in (*values, *self._forced) if values.get(name) != self._forced.get(name)
+        }
+        self._forced = dict(values)
+
+    def override_results(self, received_ns: int, monotonic_ns: int) -> list[Batch]:
+        """Return the current values that `force` has changed. They belong to no span."""
+        changed, self._toggled = self._toggled, set()
+        rows: dict[Layout, dict[int, ValueAndQuality]] = {}
+        for name, series in zip(self._names, self._series, strict=True):
+            tags = [source.tag for source in series.point.inputs]
+            if not (series.point.is_stateful or changed.isdisjoint(tags)):
+                inputs = [self._forced.get(tag) or self._current.get(tag, _NEVER_READ) for tag in tags]
+                layout, column = self._outputs[name]
+                rows.setdefault(layout, {})[column] = self._current[name] = evaluate(series.point, inputs)
+                changed.add(name)
+        return [_event(layout, results, received_ns, monotonic_ns) for layout, results in rows.items()]
+
+
+def _event(
+    layout: Layout, results: Mapping[int, ValueAndQuality], received_ns: int, monotonic_ns: int
+) -> Batch:
+    columns = all_columns(len(layout)) if len(results) == len(layout) else tuple(sorted(results))
+    values, quality = zip(*[results[column] for column in columns], strict=True)
+    return Batch(
+        layout=layout,
+        values=values,
+        quality=quality[0] if quality.count(quality[0]) == len(quality) else quality,
+        columns=columns,
+        received_ns=received_ns,
+        monotonic_ns=monotonic_ns,
+        kind=Kind.EVENT,
+        cause=Cause.EVENT,
+    )

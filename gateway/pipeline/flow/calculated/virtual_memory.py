@@ -1,0 +1,152 @@
+"""Calculated tags that use `prev`, `prev(tag)`, `dt` or `now`: their state, and which time `dt` covers.
+
+An expression with both `prev` and `dt` is an accumulator, such as `prev + power * dt`. Time during which an
+input was bad or stale is never part of its `dt`.
+"""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+import msgspec
+
+from gateway.core.clock import NS_PER_S
+from gateway.core.point import Value
+from gateway.core.quality import BAD, NOT_YET_READ, STALE, Quality, worst
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
+from gateway.pipeline.flow.expressions import ValueAndQuality, is_time_a_factor
+
+Inputs: TypeAlias = tuple[Value, ...]
+
+
+class Sample(msgspec.Struct, gc=False):
+    """The inputs of a tag at one time."""
+
+    values: Inputs
+    source_ns: int | None
+    received_ns: int
+    monotonic_ns: int
+    is_held: bool  # the device reports changes, so the values are valid until the next sample
+
+
+class Memory:
+    """The last result of one tag that was not bad, and the sample that `prev(tag)` and `dt` refer to."""
+
+    __slots__ = ("_accumulates", "_is_interrupted", "_point", "_spans_outages", "result", "sample")
+
+    def __init__(self, point: VirtualPoint, result: Value, sample: Sample) -> None:
+        self._point = point
+        self._accumulates = "prev" in point.names and "dt" in point.names
+        self._spans_outages = not is_time_a_factor(point.shown.expression.tree)
+        self._is_interrupted = False  # an input was unknown at some time since `sample`
+        self.result = result
+        self.sample = sample
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether an input has been unknown at some time since `sample`."""
+        return self._is_interrupted
+
+    def for_point(self, point: VirtualPoint) -> Memory | None:
+        """Return the state for the same tag after a reload, or None if it lacks a `prev(tag)` of `point`."""
+        values = dict(zip(self._point.input_keys, self.sample.values, strict=True))
+        inputs = zip(point.input_keys, point.inputs, strict=True)
+        if not all(key in values for key, source in inputs if source.is_before):
+            return None
+        sample = msgspec.structs.replace(
+            self.sample,
+            values=tuple([values.get(key) for key in point.input_keys]),
+            is_held=self.sample.is_held and all(key in values for key in point.input_keys),
+        )
+        memory = Memory(point, self.result, sample)
+        memory._is_interrupted = self._is_interrupted
+        return memory
+
+    def interrupt(self, received_ns: int, monotonic_ns: int) -> None:
+        """Record that an input is unknown from now on. Held values are accumulated up to this time."""
+        if self._accumulates and self.sample.is_held and not self._is_interrupted:
+            self._accumulate_previous(
+                Sample(self.sample.values, None, received_ns, monotonic_ns, is_held=True)
+            )
+        self._is_interrupted = True
+
+    def update(self, sample: Sample, quality: Quality) -> ValueAndQuality:
+        """Return the result for a sample whose `quality` is not bad, and remember both."""
+        if quality & STALE:
+            self.interrupt(sample.received_ns, sample.monotonic_ns)
+        seconds = self._seconds_until(sample)
+        if self._is_interrupted:
+            if self._accumulates:
+                seconds = 0.0
+            elif not self._spans_outages:  # `power * dt`: like the first reading
+                self.sample, self._is_interrupted = sample, bool(quality & STALE)
+                return None, worst(quality, BAD | NOT_YET_READ)
+        elif sample.is_held and self._accumulates and self.sample.is_held and not self._is_rate():
+            seconds = 0.0 if self._accumulate_previous(sample) else seconds
+        value, result_quality = self._evaluate(sample, sample.values, seconds, quality)
+        if not result_quality & BAD:
+            self.result = value
+        elif not self._accumulates:
+            return value, result_quality
+        self.sample, self._is_interrupted = sample, bool(quality & STALE)
+        return value, result_quality
+
+    def advance(self, sample: Sample, quality: Quality) -> None:
+        """Account for a change of the inputs between two scans of an accumulator.
+
+        An event or the start or end of an outage closes the interval of the previous values. Polled values
+        are only sampled at the scans, and so is an expression that does not depend on elapsed time alone.
+        """
+        if quality & (BAD | STALE):
+            self._is_interrupted = self._is_interrupted or self._accumulate_previous(sample)
+        elif sample.is_held or self._is_interrupted:
+            unchanged, result_quality = self._evaluate(sample, sample.values, 0.0, 0)
+            is_integral = not result_quality & BAD and unchanged == self.result
+            if is_integral and (self._is_interrupted or self._accumulate_previous(sample)):
+                self.sample, self._is_interrupted = sample, False
+
+    def _is_rate(self) -> bool:
+        """Return whether the expression compares two samples without multiplying anything by `dt`."""
+        return self._spans_outages and self._point.needs_previous_sample
+
+    def _accumulate_previous(self, until: Sample) -> bool:
+        """Advance the result to `until` with the previous values, which were valid until then.
+
+        Return False without a change unless the expression depends on elapsed time alone. One that also
+        counts its evaluations, such as `prev + 1 + dt`, must be evaluated once for each sample.
+        """
+        values = self.sample.values
+        unchanged, quality = self._evaluate(until, values, 0.0, 0)
+        if quality & BAD:
+            return True  # the values had no result, so their time adds nothing
+        if unchanged != self.result:
+            return False
+        value, quality = self._evaluate(until, values, self._seconds_until(until), 0)
+        if quality & BAD:
+            return False
+        self.result = value
+        return True
+
+    def _seconds_until(self, sample: Sample) -> float:
+        before = self.sample
+        if sample.source_ns is not None and before.source_ns is not None:
+            passed_ns = sample.source_ns - before.source_ns
+            if passed_ns >= 0 or not self._accumulates:  # a clock that is set back must not subtract
+                return passed_ns / NS_PER_S
+        return (sample.monotonic_ns - before.monotonic_ns) / NS_PER_S
+
+    def _evaluate(self, at: Sample, values: Inputs, seconds: float, quality: Quality) -> ValueAndQuality:
+        point = self._point
+        arguments: list[Value] = []
+        for name in point.names:
+            if name == "prev":
+                arguments.append(self.result)
+            elif name == "dt":
+                arguments.append(seconds)
+            else:
+                arguments.append((at.received_ns if at.source_ns is None else at.source_ns) / 1e9)
+        arguments += [
+            old if source.is_before else new
+            for source, old, new in zip(point.inputs, self.sample.values, values, strict=True)
+        ]
+        return point.shown.evaluate(tuple(arguments), quality)

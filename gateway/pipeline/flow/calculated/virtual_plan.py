@@ -1,0 +1,88 @@
+"""The inputs and evaluation order of calculated tags. `app` compiles the plan and `virtual` executes it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, TypeAlias
+
+import msgspec
+
+from gateway.core.aggregates.time_spans import SpanGrid
+from gateway.core.point import Layout, Value
+from gateway.pipeline.flow.calculated.redundant import RedundancyRule
+from gateway.pipeline.flow.expressions import TagExpression
+from gateway.pipeline.translate.expressions.expression_tags import Input
+
+if TYPE_CHECKING:  # a site without detectors does not load them
+    from gateway.pipeline.flow.calculated.detection import DetectorSettings
+
+Source: TypeAlias = Layout | str
+"""A trigger of calculated tags: a batch of a layout, or the name of a scan class."""
+
+
+class StateKey(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Identifies the state of a calculated or time-window tag, without names."""
+
+    identity: str
+    signature: str  # the calculation, with the identities of its inputs
+    basis: str = ""  # digest of the calculation, with the addresses of its inputs
+    units: tuple[str, ...] = ()  # of the inputs
+    scaling: str = ""  # of a time window: digest of the settings that determine the numbers of its inputs
+
+    def is_same_calculation(self, signature: str, basis: str) -> bool:
+        """Return whether stored state comes from this calculation, although inputs may have been renamed."""
+        return signature == self.signature or (bool(basis) and basis == self.basis)
+
+
+class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
+    """One calculated tag. `sources` are its triggers, direct or through other calculated tags."""
+
+    shown: TagExpression
+    names: tuple[str, ...]  # the special variables that it uses: prev, dt, now
+    inputs: tuple[Input, ...]
+    redundant: RedundancyRule | None = None  # set if the inputs are redundant sensors
+    detector: DetectorSettings | None = None  # detector that is applied to the expression's result
+    start: Value = None  # initial value of `prev`
+    sources: frozenset[Source]
+    key: StateKey | None = None  # set if it is stateful
+    # if it is stateful: identity and unit of each input, and the origin of each `prev(tag)`
+    input_keys: tuple[tuple[str, str, str], ...] = ()
+    origin: str = ""  # if a `prev(tag)` depends on it: digest of the field points and settings behind it
+    grid: SpanGrid | None = None  # set if it is calculated once for each span
+    spans_kept: int = 0  # how many of those spans can still be corrected
+
+    @property
+    def reload_key(self) -> tuple[object, ...]:
+        """The properties that must be equal for a tag to continue without interruption after a reload."""
+        key, shown = self.key, self.shown
+        if key is None:
+            return shown.point.name, shown.expression.source, self.origin
+        return key.identity, key.signature, key.units, shown.point.unit
+
+    @property
+    def is_saved(self) -> bool:
+        """Whether it has state that outlasts a restart."""
+        return "prev" in self.names or self.detector is not None
+
+    @property
+    def is_stateful(self) -> bool:
+        """Whether the result depends on more than the current values of the inputs."""
+        return bool(self.names) or self.needs_previous_sample or self.detector is not None
+
+    @property
+    def needs_previous_sample(self) -> bool:
+        """Whether the inputs must be read twice before there is a result."""
+        return any(source.is_before for source in self.inputs) or (
+            "dt" in self.names and "prev" not in self.names
+        )
+
+
+class VirtualPlan(msgspec.Struct, frozen=True):
+    """All calculated tags in dependency order, and their layouts: one for each device and source."""
+
+    points: tuple[VirtualPoint, ...] = ()
+    layouts: tuple[Layout, ...] = ()
+    read: tuple[Layout, ...] = ()  # the device layouts that provide the inputs
+    # layouts of windows that a tag without a span grid combines with those of other windows
+    combined: frozenset[Layout] = frozenset()
+    every_ns: Mapping[str, int] = {}  # period of each scan class

@@ -1,0 +1,4 @@
+"""Decides which values are reported.
+
+Start with `report`.
+"""

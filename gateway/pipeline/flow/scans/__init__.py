@@ -1,0 +1,4 @@
+"""Schedules scans, and joins their parts.
+
+Start with `schedule`.
+"""

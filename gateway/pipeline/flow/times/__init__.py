@@ -1,0 +1,4 @@
+"""Checks and corrects timestamps.
+
+Start with `source_times`.
+"""

@@ -1,0 +1,4 @@
+"""The sequences of segment files that hold the journal.
+
+Start with `lane`.
+"""

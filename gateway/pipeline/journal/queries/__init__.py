@@ -1,0 +1,4 @@
+"""Answers queries of the history.
+
+Start with `historian`.
+"""

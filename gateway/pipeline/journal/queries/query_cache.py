@@ -1,0 +1,136 @@
+"""Caches the lookups made for one page of a history query, so that the next page need not repeat them."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable, Sequence
+from typing import Final, TypeAlias
+
+import msgspec
+
+from gateway.core.aggregates.time_functions import FunctionCall
+from gateway.core.history import Bucket, Calendar, HistoryQuery, PointPredicate
+from gateway.core.past_points import PastNames
+from gateway.core.samples import Sample
+from gateway.disk.record import Position
+from gateway.disk.segment import Segment
+from gateway.pipeline.journal.boots import Boot
+from gateway.pipeline.journal.codec import Layouts
+from gateway.pipeline.journal.columnar.point_selection import PointSelection
+from gateway.pipeline.journal.parts import Part
+from gateway.pipeline.journal.segment_index import SegmentIndex
+
+CACHED_QUERIES_MAX: Final = 4  # number of queries whose lookups are cached
+LAST_VALUES_CACHE_MAX: Final = 6  # number of chunk ends with cached values, over all lanes
+# lifetime of precomputed pages; a client requests the next page promptly
+PAGE_TTL_NS: Final = 10_000_000_000
+
+_End: TypeAlias = tuple[str, int, int, int, Position, int]
+"""Key of a chunk end: lane, segment, salt, chunk, preceding position, and committed size if it is still
+growing.
+"""
+
+
+class LastValues(msgspec.Struct, frozen=True):
+    """The last value of each point in `names` up to the end of a chunk, from `epoch` on."""
+
+    epoch: int
+    names: frozenset[str]
+    boots: tuple[Boot, ...]  # the boots that were used to date the values
+    samples: tuple[Sample, ...] = ()
+
+
+class PageKey(msgspec.Struct, frozen=True):
+    """The cache key of one page of aggregates."""
+
+    after: str
+    to_ns: int
+    every_ns: int
+    functions: tuple[FunctionCall, ...]
+    limit: int
+    calendar: Calendar | None = None
+
+
+class QueryCache:
+    """Cached lookups for one selection of points, for any time range.
+
+    Use it only on the historian's thread.
+    """
+
+    def __init__(self, selection: PointSelection) -> None:
+        self.selection: Final = selection
+        self._names: dict[tuple[int, int, int], frozenset[str]] = {}  # the selected points, by segment
+        self._last_values: OrderedDict[_End, LastValues] = OrderedDict()
+        self._pages: dict[PageKey, tuple[Sequence[Bucket], str]] = {}
+        self._pages_ns = 0
+
+    def names(self, segment: Segment, segment_index: SegmentIndex) -> frozenset[str] | None:
+        """Return the cached names of the selected points in a segment, or None if they are not cached."""
+        return self._names.get((segment.index, segment.salt, len(segment_index.layouts)))
+
+    def cache_names(
+        self, segment: Segment, segment_index: SegmentIndex, names: Iterable[str]
+    ) -> frozenset[str]:
+        """Cache and return the names of the selected points in a segment."""
+        frozen_names = frozenset(names)
+        self._names[segment.index, segment.salt, len(segment_index.layouts)] = frozen_names
+        return frozen_names
+
+    def last_values(self, lane: str, part: Part, requested: LastValues) -> tuple[Sample, ...] | None:
+        """Return the cached last values at the end of a part, or None unless the cache covers the whole
+        request.
+        """
+        cached = self._last_values.get(_end(lane, part))
+        if cached is None or cached.epoch > requested.epoch or cached.boots != requested.boots:
+            return None
+        if not requested.names <= cached.names:
+            return None
+        return tuple([sample for sample in cached.samples if sample.key[0] >= requested.epoch])
+
+    def page(self, key: PageKey, now_ns: int) -> tuple[Sequence[Bucket], str] | None:
+        """Remove and return a precomputed page's rows and continuation token; None if it is absent or has
+        expired.
+        """
+        page = self._pages.pop(key, None)
+        return page if 0 <= now_ns - self._pages_ns <= PAGE_TTL_NS else None
+
+    def cache_pages(self, pages: dict[PageKey, tuple[Sequence[Bucket], str]], now_ns: int) -> None:
+        """Replace the precomputed pages."""
+        self._pages, self._pages_ns = pages, now_ns
+
+    def cache_last_values(self, lane: str, part: Part, last_values: LastValues) -> None:
+        """Cache the last values at the end of a part."""
+        self._last_values[_end(lane, part)] = last_values
+        if len(self._last_values) > LAST_VALUES_CACHE_MAX:
+            self._last_values.popitem(last=False)
+
+
+class QueryCaches:
+    """An LRU cache of the lookups of recent queries that have more pages."""
+
+    def __init__(self, names: PastNames | None = None) -> None:
+        self._names = names
+        self._layouts = Layouts()  # a separate instance, because the journal's belongs to other threads
+        self._caches: OrderedDict[PointPredicate, QueryCache] = OrderedDict()
+
+    def for_query(self, query: HistoryQuery) -> QueryCache:
+        """Return the cache for the query's selection of points. All pages of a query share it."""
+        cache = self._caches.pop(query.wanted, None) or QueryCache(
+            PointSelection(query, self._layouts, self._names)
+        )
+        for other in self._caches.values():  # a client may never request its next page
+            other.selection.windows.clear()
+        self._caches[query.wanted] = cache
+        if len(self._caches) > CACHED_QUERIES_MAX:
+            self._caches.popitem(last=False)
+        return cache
+
+    def discard(self, selection: PointPredicate) -> None:
+        """Discard a query's cache after its last page."""
+        self._caches.pop(selection, None)
+
+
+def _end(lane: str, part: Part) -> _End:
+    segment, chunks = part.segment, part.places.chunks
+    grows = segment.committed if part.last == len(chunks) else 0
+    return lane, segment.index, segment.salt, part.last, chunks[part.last - 1].after, grows

@@ -1,0 +1,4 @@
+"""Warns of configurations that are valid but probably unintended.
+
+Start with `dead_ends`.
+"""

@@ -1,0 +1,4 @@
+"""Compiles calculated tags and windows.
+
+Start with `virtual`.
+"""

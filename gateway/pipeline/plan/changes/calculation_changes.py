@@ -1,0 +1,103 @@
+"""Says what a configuration change does to totals, detectors and open windows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.point import INTERNAL_PREFIX, ValueType
+from gateway.disk.ownerless import KEEP_DAYS
+from gateway.pipeline.flow.calculated.virtual_plan import StateKey
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.translate.stored_units import convert_stored, is_unit_changed
+
+_TOTALS: Final = "totals"
+_OWNERLESS: Final = (
+    "These {} lose their tag. Under another name, they start again.",
+    f"Their state is kept for {KEEP_DAYS} days. After a rename, add `uid: OLD-NAME`.",
+)
+_RESTARTED: Final = ("These {} start again, because their calculation or the unit of an input changes.", "")
+_MISCOUNTED: Final = (
+    "These {} continue with the same expression, although a unit changes.",
+    "Check that the expression gives the unit of the total. Changing the expression restarts it at `start`.",
+)
+
+
+class _Group(msgspec.Struct, frozen=True, array_like=True):
+    subject: str
+    keys: dict[str, StateKey]  # by tag name
+    devices: dict[str, str]  # the devices that have these tags: identity by name
+
+
+class CalculationFacts(msgspec.Struct, frozen=True):
+    """The calculated tags that have state."""
+
+    groups: list[_Group]
+
+    def by_identity(self) -> dict[tuple[str, str, str], tuple[str, StateKey]]:
+        """Return the name and key of each tag, by subject and the identities of device and tag."""
+        return {
+            (group.subject, owner, key.identity): (f"{device}/{tag}", key)
+            for group in self.groups
+            for device, owner in group.devices.items()
+            for tag, key in group.keys.items()
+        }
+
+
+def calculation_facts(compiled: Compiled) -> CalculationFacts | None:
+    """Describe the totals, detectors and windows of a configuration."""
+    shared: dict[object, _Group] = {}
+    for group in () if compiled.windows is None else compiled.windows.groups:
+        key = id(group.keys), id(group.layout.index)
+        if key not in shared:
+            shared[key] = _Group("open windows", dict(zip(group.layout.index, group.keys, strict=True)), {})
+        shared[key].devices[group.layout.device] = group.identity
+    for virtual in compiled.virtual.points:
+        point, subject = virtual.shown.point, _TOTALS if virtual.detector is None else "detectors"
+        if virtual.key is not None and virtual.is_saved and not point.device.startswith(INTERNAL_PREFIX):
+            devices = {point.device: compiled.site.identities.of(point.device)}
+            shared.setdefault((subject, point.device), _Group(subject, {}, devices)).keys[point.tag] = (
+                virtual.key
+            )
+    return CalculationFacts(list(shared.values())) if shared else None
+
+
+def calculation_consequences(change: Change) -> Iterator[Consequence]:
+    """Yield the state that loses its tag, starts again or changes its unit."""
+    old, new = change.old(CalculationFacts), change.new(CalculationFacts) or CalculationFacts([])
+    if old is None:
+        return
+    is_same = old == new  # the unit of a total is in the outline
+    changed = CalculationFacts([group for group in old.groups if group.subject == _TOTALS or not is_same])
+    remaining = new.by_identity() if changed.groups else {}
+    items: dict[tuple[str, tuple[str, str]], list[str]] = {}
+    for identity, (old_name, old_key) in changed.by_identity().items():
+        subject = identity[0]
+        if identity not in remaining:
+            items.setdefault((subject, _OWNERLESS), []).append(old_name)
+            continue
+        name, key = remaining[identity]
+        pairs = dict.fromkeys(zip(old_key.units, key.units, strict=False))
+        units = [f"an input changes from {a} to {b}" for a, b in pairs if is_unit_changed(a, b)]
+        if not key.is_same_calculation(old_key.signature, old_key.basis) or (units and subject != _TOTALS):
+            items.setdefault((subject, _RESTARTED), []).append(name)
+        elif subject == _TOTALS and (units := [*units, *_own_unit_change(change, old_name, name)]):
+            items.setdefault((subject, _MISCOUNTED), []).append(f"{name}: {', '.join(units)}")
+    for (subject, (summary, remedy)), names in items.items():
+        yield Consequence(
+            subject=subject,
+            impact=Impact.WARNING,
+            summary=summary.format(subject),
+            items=tuple(names),
+            remedy=remedy,
+        )
+
+
+def _own_unit_change(change: Change, old_name: str, name: str) -> Iterator[str]:
+    old, new = change.succession.old.tag(old_name), change.succession.new.tag(name)
+    if old is not None and new is not None and is_unit_changed(old.unit, new.unit):
+        is_converted = new.type is ValueType.FLOAT and convert_stored(0, old.unit, new.unit) is not None
+        yield f"its value {'is' if is_converted else 'is not'} converted from {old.unit} to {new.unit}"

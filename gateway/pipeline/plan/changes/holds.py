@@ -1,0 +1,42 @@
+"""What is held back because a start has applied a change that a reload would have rejected."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from gateway.core.changes.change_plan import Change
+from gateway.pipeline.plan.changes.bridge_changes import StoppedBridge, bridges_to_stop
+from gateway.pipeline.plan.changes.reused_names import Origins, origins_after
+
+_ROLLBACK_STEPS: Final = 8
+
+
+class Holds(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The reused names and stopped bridges of one configuration. This is a stored format."""
+
+    site_version: str = ""
+    origins: Origins = msgspec.field(default_factory=Origins)
+    bridges: dict[str, StoppedBridge] = {}  # by target
+    earlier: tuple[Holds, ...] = ()  # of the configurations to which a rollback can return, newest first
+
+    def after(self, change: Change, substituted: Collection[str]) -> Holds:
+        """Return what a change would hold back. `substituted` is as for `origins_after`."""
+        return Holds(
+            origins=origins_after(self.origins, change, substituted),
+            bridges=bridges_to_stop(self.bridges, change),
+        )
+
+    def followed_by(self, new: Holds, version: str, *, is_trial: bool, may_be_rollback: bool) -> Holds:
+        """Return `new` for the configuration `version`. A rollback gets the holds that it had before."""
+        known = next((item for item in self.earlier if item.site_version == version), None)
+        if known is not None and may_be_rollback:
+            origins = Origins(new.origins.addresses | known.origins.addresses, known.origins.reused)
+            new = replace(known, origins=origins)
+        reused = self.origins.reused
+        addresses = {name: address for name, address in self.origins.addresses.items() if name in reused}
+        earlier = (replace(self, origins=Origins(addresses, reused), earlier=()), *self.earlier)
+        return replace(new, site_version=version, earlier=earlier[:_ROLLBACK_STEPS] if is_trial else ())

@@ -1,0 +1,4 @@
+"""Estimates traffic, costs and disk wear.
+
+Start with `data_volume`.
+"""

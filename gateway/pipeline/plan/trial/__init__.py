@@ -1,0 +1,4 @@
+"""Validates a configuration without applying it.
+
+Start with `config_dry_run`.
+"""

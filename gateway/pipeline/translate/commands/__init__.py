@@ -1,0 +1,4 @@
+"""Parses commands in messages.
+
+Start with `command`.
+"""

@@ -1,0 +1,4 @@
+"""Translates documents.
+
+Start with `document`.
+"""

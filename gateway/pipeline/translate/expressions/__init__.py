@@ -1,0 +1,4 @@
+"""Compiles and inverts expressions.
+
+Start with `expression`.
+"""

@@ -1,0 +1,4 @@
+"""Builds the messages of a rule, for each format.
+
+Start with `plan`.
+"""

@@ -1,0 +1,4 @@
+"""Runs links, servers and uplinks.
+
+Start with `links`.
+"""

@@ -1,0 +1,259 @@
+"""Derives the status, health and metrics of the running links from their drivers' reports."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from gateway.config.site import DeviceSpec, LinkSpec
+from gateway.core.bounded import Level
+from gateway.core.clock import Clock
+from gateway.core.driver import (
+    CompiledLink,
+    LinkReport,
+    OnDemandDriver,
+)
+from gateway.core.formatting import first_few, rfc3339
+from gateway.core.frames import FrameLog
+from gateway.core.health.components import Component, ComponentState
+from gateway.core.health.metrics import Family, Sample
+from gateway.core.health.rates import Rates, StateTimes
+from gateway.core.service import Part
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import Compiled, Link
+from gateway.pipeline.status.late_scans import LateScans, watch_late_scans
+from gateway.pipeline.status.reports import Reports
+from gateway.pipeline.views.source import DeviceStatus, LinkStatus
+from gateway.runtime.connections.failed_driver import ClosedDriver
+from gateway.runtime.connections.link_components import link_component
+from gateway.runtime.connections.link_state import effective_report, lost_devices
+from gateway.runtime.pulse_store import StoredPulses
+
+if TYPE_CHECKING:
+    from gateway.runtime.connections.paired_links import PairedLinks
+
+_log = logging.getLogger("gateway.links")
+
+CLOCKS_SHOWN_MAX: Final = 3  # warnings about device clocks, for each link
+
+
+class LinkMonitor(Part):
+    """The reporting side of `Links`, which starts and stops the links."""
+
+    def __init__(self, compiled: Compiled, clock: Clock) -> None:
+        self._compiled = compiled
+        self._clock: Final = clock
+        self._pulses: StoredPulses | None = None
+        self._image: Callable[[], Image] = partial(Image, ())
+        self._clock_warnings: Callable[[], Mapping[str, list[str]]] = dict
+        self._running: dict[str, Link] = {}
+        self._paired: PairedLinks | None = None
+        self._late_scans: dict[str, LateScans] = {}  # for the links that `max_in_flight` can speed up
+        self._reports: Final = Reports()
+        self._rates: Final = Rates()
+        self._times: Final = StateTimes()
+
+    def find_image_with(self, image: Callable[[], Image]) -> None:
+        """Set the source of the current values. Called before `start`."""
+        self._image = image
+
+    def find_clock_warnings_with(self, find: Callable[[], Mapping[str, list[str]]]) -> None:
+        """Set the source of the warnings about device clocks, by link."""
+        self._clock_warnings = find
+
+    def _watch_late_scans(self, spec: LinkSpec, parts: CompiledLink) -> None:
+        try:
+            if (late_scans := watch_late_scans(parts)) is not None:
+                self._late_scans[spec.name] = late_scans
+        # one failing driver must not stop the others; the traceback is logged
+        except Exception:  # noqa: BLE001
+            _log.exception(
+                "cannot estimate the link's load", extra={"link": spec.name, "driver": spec.driver}
+            )
+
+    def frames_of(self, link: str) -> FrameLog | None:
+        """Return the frame log of a link, or None if it has none or is not running."""
+        running_link = self._running.get(link)
+        return None if running_link is None else running_link.driver.frames
+
+    def each_second(self) -> None:
+        """Sample the links' counters to calculate rates and to detect late scans."""
+        now_ns, counts = self._clock.monotonic_ns(), dict[str, int]()
+        for name, link in self._running.items():
+            sample = partial(self._sample, name, now_ns) if name in self._late_scans else _counts
+            requests, points, busy_ns = self._reports.convert_report(link.driver, link.spec, now_ns, sample)
+            counts |= {f"{name} requests": requests, f"{name} points": points, f"{name} busy": busy_ns}
+            if self._paired is not None and (exclusive := self._paired.exclusive.get(name)) is not None:
+                exclusive.observe_connects(
+                    self._reports.convert_report(link.driver, link.spec, now_ns, _connects)
+                )
+        self._rates.sample(now_ns, counts)
+
+    def _sample(self, name: str, now_ns: int, report: LinkReport) -> tuple[int, int, int]:
+        requests, busy_ns = self._rates.per_second(f"{name} requests"), self._rates.per_second(f"{name} busy")
+        busy_s_per_request = busy_ns / 1e9 / requests if requests else 0.0
+        self._late_scans[name].sample(report, now_ns, busy_s_per_request=busy_s_per_request)
+        return _counts(report)
+
+    def status(self) -> tuple[LinkStatus, ...]:
+        """Return the status of each link."""
+        now_ns, clocks = self._clock.monotonic_ns(), self._clock_warning_texts()
+        return tuple(
+            [
+                self._reports.convert_report(
+                    link.driver,
+                    link.spec,
+                    now_ns,
+                    partial(self._link_status, name, link, clocks.get(name, "")),
+                )
+                for name, link in self._running.items()
+            ]
+        )
+
+    def components(self) -> Iterator[Component]:
+        """Yield one component for each link, and one while a pulse is overdue."""
+        if self._pulses is not None:
+            yield from self._pulses.components()
+        now_ns, clocks = self._clock.monotonic_ns(), self._clock_warning_texts()
+        for name, link in self._running.items():
+            convert = partial(self._component, link, clocks.get(name, ""))
+            yield self._reports.convert_report(link.driver, link.spec, now_ns, convert)
+
+    def _component(self, link: Link, clock_warning: str, report: LinkReport) -> Component:
+        report = self._effective(link, report)
+        lost = lost_devices(report, link.parts.layouts, self._image())
+        component = link_component(
+            link.spec.name, report, task=link.task, clock_warning=clock_warning, lost=lost
+        )
+        if isinstance(link.driver, ClosedDriver):
+            return msgspec.structs.replace(component, state=ComponentState.STANDBY, warnings=())
+        return component
+
+    def _clock_warning_texts(self) -> dict[str, str]:
+        return {name: first_few(texts, CLOCKS_SHOWN_MAX) for name, texts in self._clock_warnings().items()}
+
+    def levels(self) -> Iterator[Level]:
+        """Yield the queue depths and limits of all drivers."""
+        for link in self._running.values():
+            yield from self._reports.levels(link.driver, link.spec)
+
+    def summary(self) -> str:
+        """Return a summary of how many links are up."""
+        now_ns = self._clock.monotonic_ns()
+        up = [
+            self._reports.convert_report(link.driver, link.spec, now_ns, partial(self._effective, link)).is_up
+            for link in self._running.values()
+        ]
+        return f"links {sum(up)} of {len(up)} up"
+
+    def paused_scans(self) -> Family:
+        """Return the metric that counts each link's scans skipped because of storage backpressure."""
+        now_ns = self._clock.monotonic_ns()
+        return Family(
+            name="gateway_link_paused_scans_total",
+            help="Scans skipped because of storage backpressure.",
+            kind="counter",
+            samples=tuple(
+                [
+                    Sample(
+                        self._reports.convert_report(link.driver, link.spec, now_ns, _paused_scans),
+                        (("link", name),),
+                    )
+                    for name, link in self._running.items()
+                ]
+            ),
+        )
+
+    def _effective(self, link: Link, report: LinkReport) -> LinkReport:
+        late_scans = self._late_scans.get(link.spec.name)
+        if late_scans is not None and late_scans.advice:
+            warning = "; ".join(filter(None, (report.warning, late_scans.advice)))
+            report = msgspec.structs.replace(report, warning=warning)
+        image = self._image()
+        layouts = filter(image.has, link.parts.layouts)
+        return effective_report(report, (image.snapshot(layout).quality for layout in layouts))
+
+    def _link_status(self, name: str, link: Link, clock_warning: str, report: LinkReport) -> LinkStatus:
+        report = self._effective(link, report)
+        counts, state = (
+            report.wire,
+            "stopped" if isinstance(link.driver, ClosedDriver) else report.state.value,
+        )
+        return LinkStatus(
+            name=name,
+            driver=link.spec.driver,
+            peer=report.address,
+            state=state,  # type: ignore[arg-type]  # values of `LinkState`
+            since=rfc3339(self._times.since_ns(name, state, self._clock.wall_ns())),
+            reason=report.reason,
+            requests_total=counts.requests,
+            requests_per_s=self._rates.per_second(f"{name} requests"),
+            points_per_s=self._rates.per_second(f"{name} points"),
+            errors_total=counts.errors,
+            timeouts_total=counts.timeouts,
+            late_replies_total=counts.late,
+            mismatched_replies_total=counts.mismatched,
+            check_errors_total=counts.check_errors,
+            exceptions_total=dict(counts.refusals),
+            utilisation_percent=round(min(100.0, self._rates.per_second(f"{name} busy") / 1e7), 1),
+            reconnects_total=max(0, report.connects - 1),
+            received_bytes_total=report.bytes_received,
+            sent_bytes_total=report.bytes_sent,
+            in_flight=counts.in_flight,
+            in_flight_limit=counts.in_flight_limit,
+            warning="; ".join(filter(None, (report.warning, clock_warning))),
+            counters=dict(report.counters),
+            devices=(*_devices(report, self._compiled.site.devices, link.driver), *self._disabled(name)),
+        )
+
+    def _disabled(self, link: str) -> Iterator[DeviceStatus]:
+        site = self._compiled.site
+        for spec in site.disabled_devices_of(link) if link in self._compiled.disabled_links else ():
+            if spec.name in site.devices:
+                yield DeviceStatus(
+                    name=spec.name,
+                    state="unknown",
+                    reason="disabled",
+                    discovered_by=spec.pattern,
+                    is_waiting=True,
+                    is_disabled=True,
+                )
+
+
+def is_up(report: LinkReport) -> bool:
+    """Return whether a report's link is up. Used as a callback for `Reports.convert_report`."""
+    return report.is_up
+
+
+def _counts(report: LinkReport) -> tuple[int, int, int]:
+    return report.wire.requests, report.points_read, report.wire.busy_ns
+
+
+def _connects(report: LinkReport) -> int:
+    return report.connects
+
+
+def _paused_scans(report: LinkReport) -> int:
+    return report.paused_scans
+
+
+def _devices(report: LinkReport, specs: Mapping[str, DeviceSpec], driver: object) -> tuple[DeviceStatus, ...]:
+    only_listens = report.is_passive and report.is_up and not isinstance(driver, OnDemandDriver)
+    return tuple(
+        DeviceStatus(
+            name=device.name,
+            state=device.state,
+            reason=device.reason,
+            scans_total=device.scans,
+            failures_total=device.failures,
+            overruns_total=device.overruns,
+            identity=dict(device.identity),
+            discovered_by=specs[device.name].pattern if device.name in specs else "",
+            is_waiting=only_listens and device.state == "unknown",
+        )
+        for device in report.devices
+    )

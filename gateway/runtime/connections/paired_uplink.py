@@ -1,0 +1,149 @@
+"""Runs an uplink on a gateway of a redundant pair."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+
+from gateway.aio.duty_changes import running, until
+from gateway.core.abilities import implements
+from gateway.core.bounded import Level
+from gateway.core.driver import LinkState
+from gateway.core.errors import LinkError
+from gateway.core.pair.duty import Duty, Output, OutputGate
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.uplink import TakesDocuments, Uplink, UplinkFeed, UplinkReport
+from gateway.runtime.displacement import Displacement
+
+CONFIRM_S: Final = 1.0  # the time that a new standby waits for the confirmation of its last live records
+_ISOLATED: Final = (Duty.ISOLATED, Duty.ISOLATED_LAST_ACTIVE)
+
+
+class PairedUplink:
+    """Opens an uplink only when the duty allows it, and takes its live records back when the duty ends.
+
+    It would otherwise retry them later, and replace the partner's newer values.
+    """
+
+    def __init__(
+        self,
+        create: Callable[[], Uplink],
+        *,
+        gate: OutputGate,
+        needs: Output | None,
+        reset: Callable[[], None],
+    ) -> None:
+        """Without `needs`, the uplink stays connected. `reset()` takes back its rejected messages."""
+        self.generation = 0  # increases whenever the uplink is replaced
+        self._create: Final = create
+        self._gate: Final = gate
+        self._needs: Final = needs
+        self._reset: Final = reset
+        self._displacement: Final = Displacement(gate)
+        self._uplink = create()
+        self._feed: UplinkFeed
+        self._changed: Final = asyncio.Event()
+
+    @property
+    def _is_isolated(self) -> bool:
+        return self._gate.duty in _ISOLATED
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the duty keeps the uplink closed."""
+        if self._needs is None:
+            return False
+        return not self._gate.allows(self._needs) or self._displacement.is_displaced
+
+    def observe_connects(self, connects: int, now_ns: int) -> bool:
+        """Close the uplink and return True if the partner seems to connect with the same identity."""
+        if is_displaced := self._displacement.observe(connects, now_ns):
+            self._changed.set()
+        return is_displaced
+
+    async def run(self) -> None:
+        """As `Uplink.run`."""
+        while True:
+            await until(self._gate, lambda: not self.is_closed)
+            async with running(self._uplink.run()):
+                await self._until_replacement()
+            for lane in self._feed.lanes:
+                for outbox in lane:
+                    outbox.offline()
+            for entry in self._unconfirmed():
+                entry.outbox.requeue(entry)
+            self._reset()
+            self.generation += 1
+            self._uplink = self._create()
+            self._uplink.connect(self._feed)
+
+    async def _until_replacement(self) -> None:
+        gate = self._gate
+        while self._needs is None:
+            await until(gate, lambda: gate.allows(Output.PUBLISH))
+            while gate.allows(Output.PUBLISH):
+                if self._is_cut_off():
+                    return
+                await self._until_change()
+            entries = self._unconfirmed()
+            if entries and self._uplink.report().is_up:
+                await asyncio.sleep(CONFIRM_S)
+            if any(entry.counts is not None for entry in entries):
+                return
+        while not self.is_closed:
+            await self._until_change()
+
+    async def _until_change(self) -> None:
+        self._changed.clear()
+        unsubscribe = self._gate.on_change(self._changed.set)
+        try:
+            await self._changed.wait()
+        finally:
+            unsubscribe()
+
+    def _is_cut_off(self) -> bool:
+        """Return whether live records wait for a reconnect while the partner may be publishing."""
+        offline = (outbox for lane in self._feed.lanes for outbox in lane if not outbox.is_online)
+        entries = (entry for outbox in offline for entry in outbox.unconfirmed())
+        return self._is_isolated and not all(entry.is_historical for entry in entries)
+
+    def _unconfirmed(self) -> list[Entry]:
+        return [entry for lane in self._feed.lanes for outbox in lane for entry in outbox.unconfirmed()]
+
+    def connect(self, feed: UplinkFeed) -> None:
+        """As `Uplink.connect`."""
+        self._feed = feed
+        self._uplink.connect(feed)
+
+    def wake(self) -> None:
+        """As `Uplink.wake`."""
+        self._uplink.wake()
+        if self._is_isolated:
+            self._changed.set()
+
+    @property
+    def is_idle(self) -> bool:
+        """As `Uplink.is_idle`."""
+        return self._uplink.is_idle
+
+    def report(self) -> UplinkReport:
+        """As `Uplink.report`."""
+        report = self._uplink.report()
+        if not self.is_closed:
+            return report
+        return msgspec.structs.replace(
+            report, state=LinkState.DOWN, reason="only the active gateway connects"
+        )
+
+    def levels(self) -> tuple[Level, ...]:
+        """As `Uplink.levels`."""
+        return self._uplink.levels()
+
+    async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
+        """As `TakesDocuments.publish_document`."""
+        if not implements(self._uplink, TakesDocuments):
+            raise LinkError("this uplink does not send single messages")
+        return await self._uplink.publish_document(topic, payload)

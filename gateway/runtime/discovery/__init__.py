@@ -1,0 +1,4 @@
+"""Adds the devices and tags that drivers discover.
+
+Start with `discovered_tags`.
+"""

@@ -1,0 +1,75 @@
+"""Lookup tables give the same result however a spreadsheet saved them, or an error that names the cause."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.config.document_edits import Lookup
+from gateway.features.documents.checks.lookup_tables import read_lookup_table
+from tests.support.declared_limits import reaches
+
+TABLE = {"007": "Süd, links", "B": ""}
+
+
+def read(data, warnings=None, **keys):
+    def warn(found, _expected):
+        warnings.append(found)
+
+    data = data.encode() if isinstance(data, str) else data
+    return read_lookup_table(data, Lookup(table="t.csv", **keys), warn)
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        'old,new\n007,"Süd, links"\nB,\n',
+        "\ufeffold;new\r\n007;Süd, links\r\nB;\r\n;\r\n\r\n\x1a",
+        "old, or former;new;;\r007;Süd, links;;\rB;;;\r",
+        'sep=;\r\nold;new\r\n="007"; Süd, links \r\nB;\r\nB;\r\n',
+        "old\tnew\r\n007\tSüd, links\r\nB\t\r\n".encode("utf-16"),
+    ],
+)
+def test_dialects(data):
+    assert read(data) == TABLE
+
+
+def test_a_guessed_encoding_and_a_missing_header_get_a_warning():
+    warnings = []
+    assert read("4A;5W\n007;Süd, links\nB;\n".encode("cp1252"), warnings) == TABLE
+    assert ["not UTF-8" in warnings[0], "read as the header" in warnings[1]] == [True, True]
+
+
+def test_columns_are_chosen_by_title():
+    assert read("Name,Old,New\nx,a,b\n", key="old", value="new") == {"a": "b"}
+    assert read("old,new\na,b\n", key="new") == read("old,new\na,b\n", value="old") == {"b": "a"}
+
+
+@pytest.mark.parametrize(
+    ("data", "message"),
+    [
+        ("", "fewer than two columns"),
+        ("old,new\n", "no row below the header"),
+        ("a,b,c\n1,2,3\n", "3 columns in t.csv, expected `value`"),
+        ("old,new\nDOE,1\nx,2\nDOE,3\n", "key of row 2 again in row 4 of t.csv"),
+        ("old,new\nx,1\nDOE\n", "1 cells in row 3"),
+        ("old,new\nx,DOE,JANE\n", "3 cells in row 2"),
+        ("old,new\n,DOE\n", "empty key in row 2"),
+        ("old,new\nDOE,#N/A\n", "spreadsheet error #N/A in row 2"),
+        ("old;new\n1,23457E+15;DOE\n", "has rounded"),
+        ('old,new\nx,"DOE\n', "invalid CSV .* in t.csv: row 2, expected a closing quote"),
+        (b"PK\x03\x04", "a workbook"),
+        (b"old,new\nx,\0y\n", "zero byte in t.csv"),
+    ],
+)
+def test_errors_quote_no_cells(data, message):
+    with pytest.raises(ValueError, match=f"^found .*{message}") as raised:
+        read(data)
+    assert "DOE" not in str(raised.value)
+
+
+@reaches("gateway.features.documents.checks.lookup_tables.ROWS_MAX")
+def test_row_limit(monkeypatch):
+    monkeypatch.setattr("gateway.features.documents.checks.lookup_tables.ROWS_MAX", 2)
+    assert len(read("old,new\na,1\nb,2\n")) == 2
+    with pytest.raises(ValueError, match="more than 2 rows"):
+        read("old,new\na,1\nb,2\nc,3\n")
