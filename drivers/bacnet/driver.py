@@ -111,7 +111,7 @@ class BacnetDriver:
     async def run(self) -> None:
         """Open the port and serve the devices until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._connection.keep(self._on_open))
+            tasks.create_task(self._connection.keep_open(self._on_open))
             await self._connection.first_attempt()
             tasks.create_task(self._polling.run())
             for subscriptions in self._subscriptions.values():
@@ -130,7 +130,7 @@ class BacnetDriver:
 
     def read_now(self, device: str) -> None:
         """Read all tags of a device, even if it is demoted. Implements `OnDemandDriver`."""
-        self._polling.devices[device].asked_again_ns = 0
+        self._polling.devices[device].retry_at_ns = 0
         self._polling.read_now(device)
         if device in self._subscriptions:
             self._subscriptions[device].read_now()
@@ -145,7 +145,7 @@ class BacnetDriver:
         """Read the tags of a written object, whose present value and priorities change together."""
         device, written = self._parts.devices[target.layout.device], target.reference.object
         items = (item for group in (*device.polled, device.subscribed) if group for item in group.items)
-        self._polling.devices[device.name].asked_again_ns = 0  # it has just confirmed a write
+        self._polling.devices[device.name].retry_at_ns = 0  # it has just confirmed a write
         self.read_tags(device.name, [item.tag for item in items if item.reference.object == written])
 
     def offline_reason(self, device: str) -> str:

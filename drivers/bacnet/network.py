@@ -45,7 +45,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
 from gateway.core.frames import FrameLog
 from gateway.core.session import Address as SocketAddress
-from gateway.kit.parse_error_log import NotUnderstood
+from gateway.kit.parse_error_log import ParseErrorLog
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -98,7 +98,7 @@ class Network:
         self._futures: Final[dict[Transaction, asyncio.Future[bytes | GatewayError]]] = {}
         self._device_watchers: Final[dict[int | None, list[Callable[[Binding], None]]]] = {}
         self._router_watchers: Final[dict[int | None, list[Callable[[Address], None]]]] = {}
-        self._malformed: Final = NotUnderstood(log, clock=clock, listen=f"{listen[0]}:{listen[1]}")
+        self._malformed: Final = ParseErrorLog(log, clock=clock, listen=f"{listen[0]}:{listen[1]}")
         self._sockets: Sockets | None = None
         self._timer: DeadlineTimer
         self._next_ns: int | None = None  # when the timer fires
@@ -343,7 +343,7 @@ class Network:
                 self._apdu(frame.source, decode_apdu(frame.data), now_ns)
         except RemoteProtocolError as error:
             self.counters["malformed"] += 1
-            self._malformed.tell(str(error), datagram, {"peer": f"{sender[0]}:{sender[1]}"})
+            self._malformed.record(str(error), datagram, {"peer": f"{sender[0]}:{sender[1]}"})
 
     def _network_message(self, frame: Npdu, now_ns: int) -> None:
         data, router = frame.data, frame.source

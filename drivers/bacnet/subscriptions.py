@@ -164,13 +164,13 @@ class Subscriptions:
             reader, started_ns = self._all.only(sorted(self._named)), self._clock.monotonic_ns()
             self._has_named.clear()
             self._named.clear()
-            if self._health.is_left_alone(started_ns):
+            if self._health.is_backing_off(started_ns):
                 continue
             try:
                 with ahead_of_scans():
                     await self.values.read(reader, is_requested=True)
             except LinkError as error:
-                self._health.failed(str(error), self._clock.monotonic_ns(), sent_ns=started_ns)
+                self._health.record_failure(str(error), self._clock.monotonic_ns(), sent_ns=started_ns)
                 self._lose()
 
     async def run(self) -> None:
@@ -181,14 +181,14 @@ class Subscriptions:
             started_ns = self._clock.monotonic_ns()
             if self._sink.is_blocked():
                 self._verify_ns, next_ns = 0, started_ns + STORAGE_CHECK_NS
-            elif self._health.is_left_alone(started_ns):
+            elif self._health.is_backing_off(started_ns):
                 self._lose()
-                next_ns = min(self._health.asked_again_ns, started_ns + CHECK_NS)
+                next_ns = min(self._health.retry_at_ns, started_ns + CHECK_NS)
             else:
                 try:
                     next_ns = await self._work()
                 except LinkError as error:
-                    self._health.failed(str(error), self._clock.monotonic_ns(), sent_ns=started_ns)
+                    self._health.record_failure(str(error), self._clock.monotonic_ns(), sent_ns=started_ns)
                     self._lose()
                     next_ns = self._clock.monotonic_ns() + CONTINUOUS_NS
             await wait_at_most(max(0, next_ns - self._clock.monotonic_ns()) / NS_PER_S, self._wake)
@@ -213,7 +213,7 @@ class Subscriptions:
         for monitored in list(islice(due, SUBSCRIPTIONS_PER_TURN)):
             if not await self._subscribe(monitored):
                 break
-        self._health.answered()
+        self._health.record_response()
         reasons = {column: sample.reason for column, sample in enumerate(self._samples) if sample.reason}
         self.reason = first_problem(self._items, reasons)
         if not self._device.polled:

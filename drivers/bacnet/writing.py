@@ -40,7 +40,7 @@ class Writer(DeviceCommands[Target, None]):
         self._read_written: Final = read_written
         self._clock: Final = clock
 
-    def objection(self, target: Target, value: Value) -> str:
+    def check_value(self, target: Target, value: Value) -> str:
         """Return why `value` cannot be written to the target, or an empty string if it can."""
         try:
             to_wire(target.item.datatype, value)
@@ -50,7 +50,7 @@ class Writer(DeviceCommands[Target, None]):
 
     def rounded(self, target: Target, value: Value) -> Value:
         """Return `value` as the device will store it, rounded to single precision for a Real."""
-        if target.item.datatype == "real" and not self.objection(target, value):
+        if target.item.datatype == "real" and not self.check_value(target, value):
             return to_value("real", to_wire("real", value))
         return value
 

@@ -36,7 +36,7 @@ from gateway.core.frames import FrameLog
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Value
 from gateway.core.ports import Sink
-from gateway.kit.backpressure_buffer import HeldBack
+from gateway.kit.backpressure_buffer import BackpressureBuffer
 from gateway.kit.connection import ClientConnection
 from gateway.kit.device_health import DeviceHealth, SharedLinkState
 from gateway.kit.ignored_input import IgnoredInput
@@ -81,7 +81,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         self._bus: Bus | None = None
         self._protocols: Final[dict[str, BusProtocol]] = {}
         self._router: Final = FrameRouter(parts.link.name, self._protocols.values(), self.frames)
-        self._held: HeldBack[Batch] = HeldBack(parts.link.name, sink, most=EVENTS_MAX)
+        self._held: BackpressureBuffer[Batch] = BackpressureBuffer(parts.link.name, sink, capacity=EVENTS_MAX)
         self._lost: Final = LostValues(sink, clock)
         self._offline_devices: Final = SharedLinkState()  # tracks which devices are offline
         self._opened_ns = 0
@@ -144,7 +144,7 @@ class CanDriver(DeviceCommands[Writable, None]):
             loop=asyncio.get_running_loop(), clock=self._clock, fire=self._on_deadline
         )
         try:
-            await self._connection.keep(self._run_bus, lost=self._mark_all_offline)
+            await self._connection.keep_open(self._run_bus, lost=self._mark_all_offline)
         finally:
             self._timer.cancel()
             self._timer = None
@@ -154,7 +154,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         devices = self._readings.values()
         if self._bus is not None and now_ns - self._opened_ns > QUIET_NS:
             for readings in devices:
-                if not readings.health.is_there and not readings.health.reason:
+                if not readings.health.is_responding and not readings.health.reason:
                     readings.health.reason = "no message received from it yet"
         bus = BusReport() if self._bus is None else self._bus.report()
         counters = {
@@ -211,7 +211,7 @@ class CanDriver(DeviceCommands[Writable, None]):
 
     def read_now(self, device: str) -> None:
         """Poll a device now. For values that cannot be polled, the next message is published immediately."""
-        self._connection.hurry()
+        self._connection.skip_backoff()
         if self._bus is None:
             return
         now_ns = self._clock.monotonic_ns()
@@ -289,7 +289,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         now_ns = self._clock.monotonic_ns()
         for readings in self._readings.values():
             readings.lost()
-            readings.health.failed(reason, now_ns)
+            readings.health.record_failure(reason, now_ns)
             readings.health.demote(now_ns)
             for scan in readings.scans:
                 self._lost.expect(scan, now_ns)
@@ -324,10 +324,10 @@ class CanDriver(DeviceCommands[Writable, None]):
 
     def _mark_online(self, readings: DeviceReadings) -> None:
         """Mark a device as online after it was offline."""
-        readings.health.answered()
+        readings.health.record_response()
         readings.health.reason = ""
         for scan in readings.scans:
-            self._lost.heard(scan)
+            self._lost.cancel_loss(scan)
         readings.resume()
         self._schedule_timer()
 
@@ -337,16 +337,16 @@ class CanDriver(DeviceCommands[Writable, None]):
         if not reason:
             self._mark_online(readings)
             return
-        readings.health.failed(reason, now_ns)
+        readings.health.record_failure(reason, now_ns)
         readings.health.demote(now_ns)
         self._clear_faults(device)
 
     def _record_identity(self, device: str, identity: Mapping[str, str], warning: str) -> None:
         """Record a device's identity and any warning about it. See `ProtocolHost.identified`."""
         health = self._readings[device].health
-        if warning and warning != health.doubt:
+        if warning and warning != health.warning:
             _log.warning("device may report wrong values", extra={"device": device, "reason": warning})
-        health.identity, health.doubt, health.reason = dict(identity), warning, warning
+        health.identity, health.warning, health.reason = dict(identity), warning, warning
 
     def _report_faults(self, device: str, faults: Collection[Fault], part: str) -> None:
         """Forward a device's active faults to the alarm system. See `ProtocolHost.faults`."""
@@ -398,7 +398,7 @@ class CanDriver(DeviceCommands[Writable, None]):
 
     # Commands
 
-    def objection(self, target: Writable, value: Value) -> str:
+    def check_value(self, target: Writable, value: Value) -> str:
         """Return why `value` cannot be written to `target`, or an empty string."""
         return target.protocol.rejection_reason(target.device, target.tag, value)
 

@@ -149,7 +149,7 @@ class DeviceReadings:
             is_due = self._store_each(columns, values, quality)
             self._record_time(block, quality, time_ns)
             block.is_good = block.is_contiguous and quality.__class__ is int and not quality
-        if not self.health.is_there:
+        if not self.health.is_responding:
             self._on_online(self)
         if self.watches:
             self.watches.notify(
@@ -230,7 +230,7 @@ class DeviceReadings:
             rows.setdefault(self._scan_of[column], []).append(row)
             self._values[column], self._quality[column] = values[row], qualities[row]
         self._record_time(_Block(columns, self._rows_by_scan(columns)), qualities, time_ns)
-        if not self.health.is_there:
+        if not self.health.is_responding:
             self._on_online(self)
         if self.watches:
             self.watches.notify(columns, values, qualities)

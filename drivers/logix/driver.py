@@ -87,7 +87,7 @@ class LogixDriver(PolledController[LogixClient, Scan, Target]):
 
     # Writing
 
-    def objection(self, target: Target, value: Value) -> str:
+    def check_value(self, target: Target, value: Value) -> str:
         """Return why `value` cannot be written to the target, or an empty string if it can."""
         try:
             writing.encode(target.variable, value)
@@ -98,7 +98,7 @@ class LogixDriver(PolledController[LogixClient, Scan, Target]):
     def rounded(self, target: Target, value: Value) -> Value:
         """Return `value` as the controller will store it, rounded to single precision for a REAL."""
         data_type = target.variable.type
-        if data_type.name != "REAL" or self.objection(target, value):
+        if data_type.name != "REAL" or self.check_value(target, value):
             return value
         stored = numbers(BY_NAME["REAL"], data_type.elements)(writing.encode(target.variable, value), 0)
         return nest(stored, data_type.dimensions) if data_type.dimensions else stored[0]

@@ -25,7 +25,7 @@ class MqttCommands(DeviceCommands[Target, None]):
         device = self._devices.get(target.device)
         return device is not None and any(current is target for current in device.plan.targets.values())
 
-    def objection(self, target: Target, value: Value) -> str:
+    def check_value(self, target: Target, value: Value) -> str:
         try:
             target.payload(value)
         except ValueError as error:

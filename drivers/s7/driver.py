@@ -117,7 +117,7 @@ class S7Driver(PolledController[S7Client, Scan, Target]):
 
     # Writing
 
-    def objection(self, target: Target, value: Value) -> str:
+    def check_value(self, target: Target, value: Value) -> str:
         """Return why `value` cannot be written to the target, or an empty string if it can."""
         try:
             target.variable.encode(value)
@@ -130,7 +130,7 @@ class S7Driver(PolledController[S7Client, Scan, Target]):
         try:
             return target.variable.stored(value)
         except ValueError:
-            return value  # `objection` reports it
+            return value  # `check_value` reports it
 
     async def write(self, client: S7Client, target: Target, value: Value, sending: Sending) -> None:
         """Write a value, after checking the declared length of a string."""

@@ -108,11 +108,20 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
         value: Value = None,
         *,
         cause: RefusalCause | None = None,
+        is_transient: bool = False,
         is_passing: bool = False,
     ) -> CommandResult:
-        """Create a `CommandResult` for this command."""
+        """Create a `CommandResult` for this command.
+
+        `is_transient` means that nothing was sent and a retry may succeed. `is_passing` is its earlier name.
+        """
         return CommandResult(
-            id=self.id, outcome=outcome, reason=reason, value=value, cause=cause, is_passing=is_passing
+            id=self.id,
+            outcome=outcome,
+            reason=reason,
+            value=value,
+            cause=cause,
+            is_passing=is_transient or is_passing,
         )
 
 

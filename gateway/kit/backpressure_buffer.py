@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, Generic, TypeVar
 
 from gateway.core.ports import Sink
+from gateway.kit.aliases import MethodAliases
 
 STORAGE_CHECK_NS: Final = 200_000_000  # interval for checking whether storage accepts values again
 
@@ -19,20 +20,20 @@ _log = logging.getLogger("gateway.link")
 T = TypeVar("T")
 
 
-class HeldBack(Generic[T]):
+class BackpressureBuffer(MethodAliases, Generic[T]):
     """An ordered buffer for one link.
 
     At `deadline_ns` its owner checks whether storage accepts values again.
     """
 
-    def __init__(self, link: str, sink: Sink, *, most: int) -> None:
-        """`most` is the capacity. Items beyond it are dropped and must be requested again."""
+    def __init__(self, link: str, sink: Sink, *, capacity: int) -> None:
+        """Items beyond `capacity` are dropped and must be requested again."""
         self.deadline_ns: int | None = None  # monotonic
         self.dropped = 0  # total number of dropped items
         self.is_behind = False  # the journal is lagging, and this has been logged
         self._link: Final = link
         self._sink: Final = sink
-        self._capacity: Final = most
+        self._capacity: Final = capacity
         self._items: deque[T] = deque()
 
     def __len__(self) -> int:
@@ -94,3 +95,10 @@ class HeldBack(Generic[T]):
     look_later = schedule_storage_check
     tell_behind = log_journal_lagging
     tell_followed = log_journal_caught_up
+
+
+class HeldBack(BackpressureBuffer[T]):
+    """`BackpressureBuffer` with the name and signature of earlier releases."""
+
+    def __init__(self, link: str, sink: Sink, *, most: int) -> None:
+        super().__init__(link, sink, capacity=most)

@@ -18,6 +18,7 @@ from gateway.aio.transport.pump import Traffic, explain
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
+from gateway.kit.aliases import MethodAliases
 
 _log = logging.getLogger("gateway.link")
 
@@ -53,7 +54,7 @@ async def _until_lost(_client: object) -> None:
     await asyncio.get_running_loop().create_future()
 
 
-class ClientConnection(Generic[ClientT]):
+class ClientConnection(MethodAliases, Generic[ClientT]):
     """The reconnecting connection of one link. `link_report` accepts it like an `Endpoint`."""
 
     def __init__(
@@ -113,11 +114,11 @@ class ClientConnection(Generic[ClientT]):
         if self._dropped is not None and not self._dropped.done():
             self._dropped.set_result(reason)
 
-    def hurry(self) -> None:
+    def skip_backoff(self) -> None:
         """Skip the wait before the next connection attempt, as `Endpoint.skip_backoff` does."""
         self._skip_backoff.set()
 
-    async def keep(
+    async def keep_open(
         self, work: Work[ClientT] = _until_lost, *, lost: Callable[[], None] = lambda: None
     ) -> None:
         """Connect and run `work(client)`, reconnecting until cancelled.
@@ -193,6 +194,10 @@ class ClientConnection(Generic[ClientT]):
         # libraries raise anything here; the real cause is already recorded
         except Exception as error:  # noqa: BLE001
             _log.debug("error while closing the connection", extra={"link": self.name, "reason": str(error)})
+
+    # Names in earlier releases
+    hurry = skip_backoff
+    keep = keep_open
 
 
 def _leaves(error: Exception) -> Iterator[Exception]:

@@ -7,6 +7,7 @@ from typing import Final
 from gateway.config.model import defaults
 from gateway.config.models import Demote
 from gateway.core.driver import DeviceState
+from gateway.kit.aliases import AttributeAlias, MethodAliases
 
 UNRESPONSIVE_SHARE: Final = 30  # unresponsive devices together use at most 1/30 of a shared link's time
 
@@ -29,7 +30,7 @@ class SharedLinkState:
         self.has_responded = False  # whether any device on the link has ever responded
 
 
-class DeviceHealth:
+class DeviceHealth(MethodAliases):
     """The health of one device.
 
     The driver records responses and failures, and checks it before each request.
@@ -50,49 +51,50 @@ class DeviceHealth:
         """
         self.name: Final = name
         self.reason = ""  # human-readable description of the current problem
-        self.doubt = ""  # why its values are not trusted although it responds
+        self.warning = ""  # why its values are not trusted although it responds
         self.identity: dict[str, str] = {}  # identification reported by the device
         self.scan_count = 0
         self.failure_count = 0
-        self.failures_in_row = 0
-        self.is_there = False  # whether the device is currently considered responsive
-        self.has_answered = False  # whether the device has ever responded
-        self.asked_again_ns = 0  # monotonic time of the next retry while demoted
+        self.consecutive_failures = 0
+        self.is_responding = False  # whether the device is currently considered responsive
+        self.has_responded = False  # whether the device has ever responded
+        self.retry_at_ns = 0  # monotonic time of the next retry while demoted
         self._demote: Final = demote or defaults(Demote)()
         self._shared: Final = line or SharedLinkState()
         self._timeout_cost_ns: Final = silence_ns
         self._failed_ns = -1
+        self._problem: tuple[object, str] = (None, "")  # the arguments of the last `set_problem`
 
     @property
     def state(self) -> DeviceState:
         """The device state shown in the status."""
         if self.is_demoted:
             return "demoted"
-        if self.reason or self.doubt:
+        if self.reason or self.warning:
             return "degraded"
-        return "ok" if self.is_there else "unknown"
+        return "ok" if self.is_responding else "unknown"
 
     @property
     def is_demoted(self) -> bool:
         """Whether the device has failed too often and has not responded since."""
         return self.name in self._shared.silent
 
-    def is_left_alone(self, now_ns: int) -> bool:
+    def is_backing_off(self, now_ns: int) -> bool:
         """Return whether the device is demoted and its retry is not yet due."""
-        return self.is_demoted and now_ns < self.asked_again_ns
+        return self.is_demoted and now_ns < self.retry_at_ns
 
-    def answered(self) -> bool:
+    def record_response(self) -> bool:
         """Record a response. Return whether the device was demoted until now."""
-        if self.is_there and not self.failures_in_row:
+        if self.is_responding and not self.consecutive_failures:
             return False  # fast path: already healthy
         is_back = self.is_demoted
         if is_back:
             self._shared.silent.discard(self.name)
-        self.failures_in_row = 0
-        self.is_there = self.has_answered = self._shared.has_responded = True
+        self.consecutive_failures = 0
+        self.is_responding = self.has_responded = self._shared.has_responded = True
         return is_back
 
-    def failed(
+    def record_failure(
         self, reason: str, now_ns: int, *, sent_ns: int | None = None, is_refusal: bool = False
     ) -> bool:
         """Record a timeout or an unusable response. Return True if this demotes the device.
@@ -106,11 +108,23 @@ class DeviceHealth:
         if sent_ns is not None and sent_ns < self._failed_ns:
             return False
         self._failed_ns = now_ns
-        self.failures_in_row += 1
-        is_absent = self._shared.drops_absent and self._shared.has_responded and not self.has_answered
-        if not is_absent and self.failures_in_row < self._demote.after:
+        self.consecutive_failures += 1
+        is_absent = self._shared.drops_absent and self._shared.has_responded and not self.has_responded
+        if not is_absent and self.consecutive_failures < self._demote.after:
             return False
         self.demote(now_ns, took_ns=now_ns - sent_ns if is_refusal and sent_ns is not None else None)
+        return True
+
+    def set_problem(self, cause: object, reason: str) -> None:
+        """Set `reason`. `cause` is any value that identifies it to `clear_problem`."""
+        self.reason = reason
+        self._problem = cause, reason
+
+    def clear_problem(self, cause: object) -> bool:
+        """Clear `reason` if it was set for `cause` and is unchanged. Return whether it was cleared."""
+        if self._problem != (cause, self.reason):
+            return False
+        self.set_problem(None, "")
         return True
 
     def demote(self, now_ns: int, *, took_ns: int | None = None) -> None:
@@ -118,10 +132,20 @@ class DeviceHealth:
 
         `took_ns` is how long an intermediary took to report the device as unreachable.
         """
-        self.is_there = False
+        self.is_responding = False
         self._shared.silent.add(self.name)
         shares = UNRESPONSIVE_SHARE * len(self._shared.silent)
         wait_ns = max(self._demote.retry_ns, shares * self._timeout_cost_ns)
         if took_ns is not None:
             wait_ns = min(wait_ns, max(UNREACHABLE_RETRY_NS, shares * took_ns))
-        self.asked_again_ns = now_ns + wait_ns
+        self.retry_at_ns = now_ns + wait_ns
+
+    # Names in earlier releases
+    is_left_alone = is_backing_off
+    answered = record_response
+    failed = record_failure
+    asked_again_ns = AttributeAlias[int]("retry_at_ns")
+    is_there = AttributeAlias[bool]("is_responding")
+    has_answered = AttributeAlias[bool]("has_responded")
+    doubt = AttributeAlias[str]("warning")
+    failures_in_row = AttributeAlias[int]("consecutive_failures")

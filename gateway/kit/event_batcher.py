@@ -16,6 +16,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.limit import Limit, apply_limit
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
+from gateway.kit.aliases import MethodAliases
 from gateway.kit.watches import Watches
 
 T = TypeVar("T")
@@ -23,7 +24,7 @@ T = TypeVar("T")
 COMM_LOST: Final[Quality] = q.BAD | q.COMM_LOST
 
 
-class EventBatcher:
+class EventBatcher(MethodAliases):
     """Builds event batches for one layout.
 
     Call `begin` for each cause, `add` the values, then call `batches`.
@@ -122,7 +123,7 @@ class EventBatcher:
         """Return whether a value was added for the column since the device was last lost."""
         return self._latest[column] is not None
 
-    def is_news(self, column: int, value: Value, quality: Quality) -> bool:
+    def has_changed(self, column: int, value: Value, quality: Quality) -> bool:
         """Return whether the value or quality has changed, or the last event was out of order."""
         last = self._latest[column]
         return last is None or last[1] != quality or last[0] != value or column in self._unsure
@@ -130,7 +131,7 @@ class EventBatcher:
     def changed_rows(
         self, columns: Sequence[int | None], values: Sequence[Value], quality: Sequence[Quality]
     ) -> list[int]:
-        """Return the rows that have a column and for which `is_news` is true, without a call for each."""
+        """Return the rows that have a column and for which `has_changed` is true, without a call for each."""
         latest, unsure = self._latest, self._unsure
         return [
             row
@@ -219,6 +220,9 @@ class EventBatcher:
                 self._values[row], self._quality[row] = apply_limit(
                     self._values[row], self._quality[row], limit
                 )
+
+    # Names in earlier releases
+    is_news = has_changed
 
 
 def each(number: int | Sequence[int], count: int) -> Sequence[int]:

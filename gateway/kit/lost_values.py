@@ -7,6 +7,7 @@ from typing import Final, Protocol
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.ports import Sink
+from gateway.kit.aliases import MethodAliases
 
 STORAGE_CHECK_NS: Final = 200_000_000  # interval for checking whether storage accepts values again
 
@@ -19,7 +20,7 @@ class Losable(Protocol):
         ...
 
 
-class LostValues:
+class LostValues(MethodAliases):
     """Reports the lost devices of one link, once per loss. Its owner calls `on_deadline` at `deadline_ns`."""
 
     def __init__(self, sink: Sink, clock: Clock) -> None:
@@ -41,7 +42,7 @@ class LostValues:
         if device not in self._reported:
             self._due[device] = min(at_ns, self._due.get(device, at_ns))
 
-    def heard(self, device: Losable) -> None:
+    def cancel_loss(self, device: Losable) -> None:
         """Record that the device has responded, and cancel its pending loss."""
         self._due.pop(device, None)
         self._reported.discard(device)
@@ -57,3 +58,6 @@ class LostValues:
             self._reported.add(device)
             self._sink.put(device.lost(received_ns=self._clock.wall_ns(), monotonic_ns=now_ns))
         return bool(overdue)
+
+    # Names in earlier releases
+    heard = cancel_loss

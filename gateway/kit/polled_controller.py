@@ -177,7 +177,7 @@ class PolledController(DeviceCommands[TargetT, None], abc.ABC, Generic[ClientT, 
     async def run(self) -> None:
         """Keep the controller connected and poll it until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self.connection.keep(self._keep_alive, lost=self._on_lost))
+            tasks.create_task(self.connection.keep_open(self._keep_alive, lost=self._on_lost))
             await self.connection.first_attempt()
             tasks.create_task(self._polling.run())
 

@@ -20,6 +20,7 @@ from gateway.core.health.wire_counts import WireCounts
 from gateway.core.limit import Limit
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
+from gateway.kit.aliases import MethodAliases
 from gateway.kit.connection import raise_if_cancelled
 from gateway.kit.device_health import DeviceHealth
 from gateway.kit.line_queue import URGENCY, Urgency
@@ -44,7 +45,7 @@ class _ByRequest(msgspec.Struct, frozen=True):
     scan: ScanRequests
 
 
-class Polling:
+class Polling(MethodAliases):
     """Polls the devices of one link.
 
     `run` does the polling; `devices` and the counters feed the link report.
@@ -133,7 +134,7 @@ class Polling:
     def read_now(self, device: str = "") -> None:
         """Scan `device`, or all devices, immediately, for example after a reconnect."""
         for polled in self._layouts_of(device):
-            polled.health.asked_again_ns = 0
+            polled.health.retry_at_ns = 0
             self._scan_now(polled)
 
     def read_tags(self, device: str, tags: Collection[str]) -> None:
@@ -159,7 +160,7 @@ class Polling:
         polled = self._layouts[layout]
 
         def request() -> None:
-            polled.health.asked_again_ns = 0  # the device has just confirmed a write
+            polled.health.retry_at_ns = 0  # the device has just confirmed a write
             self._request(polled, {column})
 
         return ReadBack(
@@ -181,7 +182,7 @@ class Polling:
             self._lose_layout(polled)
         now_ns = self._clock.monotonic_ns()
         for device in self._by_device:
-            self.devices[device].failed(reason, now_ns)
+            self.devices[device].record_failure(reason, now_ns)
         self._lost.on_deadline(now_ns)
 
     def link_up(self) -> None:
@@ -201,7 +202,7 @@ class Polling:
             self._halted[device] = halted_reason
             for polled in self._layouts_of(device):
                 polled.is_requested |= any(read.taken for read in polled.reads)
-                if not polled.health.failures_in_row:
+                if not polled.health.consecutive_failures:
                     self._update_reason(polled.health)
             self.read_now(device)
 
@@ -210,9 +211,9 @@ class Polling:
         self._lost.expect(device, self._clock.monotonic_ns())
         self._changed.set()
 
-    def heard(self, device: Losable) -> None:
+    def cancel_loss(self, device: Losable) -> None:
         """Record that the device is sending unsolicited values again."""
-        self._lost.heard(device)
+        self._lost.cancel_loss(device)
 
     def report(self, link: ReportedLink, wire: WireCounts = NO_COUNTS) -> LinkReport:
         """Build the result of `LinkDriver.report`. `link` is a `ClientConnection` or a `LocalLink`."""
@@ -269,8 +270,8 @@ class Polling:
             if self._sink.is_blocked():
                 self.paused_scans += 1
                 due += self._schedule.done(scan, now_ns, again_ns=now_ns + STORAGE_CHECK_NS)
-            elif scan.health.is_left_alone(now_ns):
-                due += self._schedule.done(scan, now_ns, again_ns=scan.health.asked_again_ns)
+            elif scan.health.is_backing_off(now_ns):
+                due += self._schedule.done(scan, now_ns, again_ns=scan.health.retry_at_ns)
             else:
                 self._tasks.create_task(self._scan(scan))
         if self._schedule.deadline_ns() != self._next_scan_ns:
@@ -295,7 +296,7 @@ class Polling:
 
     async def _read_named(self, polled: PolledLayout) -> None:
         URGENCY.set(Urgency.NAMED_READ)
-        while polled.named and not polled.health.is_left_alone(self._clock.monotonic_ns()):
+        while polled.named and not polled.health.is_backing_off(self._clock.monotonic_ns()):
             read = Responses(polled, tuple(sorted(polled.named)), self._clock)
             polled.named = set()
             await self._perform(read)
@@ -356,7 +357,7 @@ class Polling:
         self._changed.set()
 
     def _on_response(self, polled: PolledLayout) -> None:
-        if polled.health.answered():
+        if polled.health.record_response():
             self._update_reason(polled.health)
             self.read_now(polled.layout.device)
         if self._is_link_lost:
@@ -382,7 +383,7 @@ class Polling:
             return
         if polled.is_lost:
             polled.is_lost = False
-            self._lost.heard(polled)
+            self._lost.cancel_loss(polled)
         read.has_published = True
         self._sink.put(batch)
 
@@ -395,7 +396,7 @@ class Polling:
         else:
             self._lose_layout(polled)
         now_ns = self._clock.monotonic_ns()
-        if polled.health.failed(reason, now_ns, sent_ns=read.started_ns):
+        if polled.health.record_failure(reason, now_ns, sent_ns=read.started_ns):
             for other in self._by_device[polled.layout.device]:
                 self._lose_layout(other)
         self._lost.on_deadline(self._clock.monotonic_ns())
@@ -405,3 +406,6 @@ class Polling:
             self._publish(read)  # earlier responses must not follow the loss
         polled.is_lost = True
         self.lose(polled)
+
+    # Names in earlier releases
+    heard = cancel_loss

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Iterable
 from typing import Final
 
+from gateway.kit.aliases import MethodAliases
 from gateway.kit.ranges import format_ranges
 
 NAMED_MAX: Final = 100_000  # addresses logged per device
@@ -14,7 +15,7 @@ GATHER_NS: Final = 5_000_000_000  # how long addresses are collected for one log
 _log = logging.getLogger("gateway.link")
 
 
-class UnmappedPoints:
+class UnmappedPoints(MethodAliases):
     """The unmapped points of one device."""
 
     def __init__(self, device: str) -> None:

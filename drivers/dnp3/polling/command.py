@@ -109,7 +109,7 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
 
     # DeviceCommands
 
-    def objection(self, target: Target, value: Value) -> str:
+    def check_value(self, target: Target, value: Value) -> str:
         """Return why the value cannot be written to the output, or an empty string if it can."""
         try:
             build_control(target.output, value)
@@ -117,7 +117,7 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
             return str(error)
         return ""
 
-    def action_objection(self, target: Target, command: Command) -> str:
+    def check_action(self, target: Target, command: Command) -> str:
         """Return why the command's pulse cannot be sent exactly, or an empty string if it can."""
         if command.action.operation is Operation.PULSE:
             try:
@@ -161,7 +161,7 @@ class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
             return command.result(Outcome.UNKNOWN, "sent without acknowledgement: the result is unknown")
         return failure
 
-    def forget(self, target: Target, selection: _PendingRequest) -> None:
+    def discard_selection(self, target: Target, selection: _PendingRequest) -> None:
         """Release a selection.
 
         DNP3 has no deselect request: the next request cancels it at the outstation.

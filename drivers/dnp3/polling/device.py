@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import logging
 from collections.abc import Callable, Collection
 from typing import Final
@@ -27,7 +28,7 @@ from drivers.dnp3.wire.terms import Function, Indications
 from gateway.core.clock import Clock
 from gateway.core.gated_driver import WriteGuard
 from gateway.kit.device_health import DeviceHealth
-from gateway.kit.parse_error_log import NotUnderstood
+from gateway.kit.parse_error_log import ParseErrorLog
 from gateway.kit.timetable import Timetable
 from gateway.kit.unmapped_points import GATHER_NS
 
@@ -40,6 +41,14 @@ REREAD_NS: Final = 600_000_000_000  # minimum interval between integrity polls c
 _ERROR_INDICATIONS: Final = Indications.DEVICE_TROUBLE | Indications.CONFIGURATION_CORRUPT
 # automatic requests that change nothing outside this master's association
 _READS: Final = frozenset({Function.READ, Function.ENABLE_UNSOLICITED, Function.DISABLE_UNSOLICITED})
+
+
+class _Cause(enum.Enum):
+    """Why an outstation that responds is degraded."""
+
+    REJECTED = enum.auto()
+    INDICATIONS = enum.auto()
+    AUTHENTICATION = enum.auto()
 
 
 class Device:
@@ -90,10 +99,9 @@ class Device:
         self._is_up = False  # the link is open
         self._is_paused = False  # storage is not keeping up
         self._is_set_up = False  # classes and deadbands were sent since its last restart
-        self._authentication_error = ""  # reason for the last authentication failure
         self._fetched_ns = 0  # time of the last poll for indicated events
         self._read_again_ns = 0  # earliest time to poll again after unreadable data
-        self.parse_errors: Final = NotUnderstood(_log, clock=clock, device=name)
+        self.parse_errors: Final = ParseErrorLog(_log, clock=clock, device=name)
         self._points: Final = MissingPoints(
             name,
             intake.places,
@@ -114,18 +122,18 @@ class Device:
             return "its link is not open"
         if self.health.is_demoted:
             return self.health.reason or "it is not responding"
-        return "" if self.health.is_there else "it has not responded yet"
+        return "" if self.health.is_responding else "it has not responded yet"
 
     # --- events from the driver ----------------------------------------------------------------------------
 
     def on_connect(self, now_ns: int) -> None:
         """Run the start-up sequence after the link has come up."""
-        self._is_up, self.health.failures_in_row = True, 0
+        self._is_up, self.health.consecutive_failures = True, 0
         self._start(now_ns)
 
     def on_disconnect(self) -> None:
         """Drop all pending tasks and timers after the link has gone down."""
-        self._is_up = self.health.is_there = self.delivers = False
+        self._is_up = self.health.is_responding = self.delivers = False
         self._timetable.clear()
         self._tasks.clear()
 
@@ -177,7 +185,7 @@ class Device:
         The fragment is still confirmed, or the outstation would resend it forever.
         """
         self.health.failure_count += 1
-        self.parse_errors.tell(event.reason, event.octets, is_lost=event.has_values)
+        self.parse_errors.record(event.reason, event.octets, is_lost=event.has_values)
         if not event.has_values:
             return []
         is_read_again = isinstance(event.token, Task) and event.token.points is not None  # an explicit read
@@ -191,7 +199,7 @@ class Device:
         self._schedule_event_poll(now_ns)
         if self.intake.unmapped.is_new and "unmapped points" not in self._timetable:
             self._timetable.set("unmapped points", now_ns + GATHER_NS)
-        if self.health.answered():
+        if self.health.record_response():
             self.health.reason = ""
             _log.info("outstation is responding again", extra={"device": self.name})
             if self._tasks.current is None:
@@ -206,10 +214,9 @@ class Device:
         if event.rejection:
             self._on_rejected(task, event.rejection, now_ns)
         else:
-            is_trusted = isinstance(self.session, SecureMasterSession) and self.session.has_keys
-            reason = self.health.reason
-            if reason.startswith(f"{task.name}:") or (is_trusted and reason == self._authentication_error):
-                self.health.reason = ""
+            self.health.clear_problem((_Cause.REJECTED, task.name))
+            if isinstance(self.session, SecureMasterSession) and self.session.has_keys:
+                self.health.clear_problem(_Cause.AUTHENTICATION)
             self.delivers |= task.points is not None
             task.done(event)
         if task.points is not None:
@@ -231,7 +238,7 @@ class Device:
         was_demoted, reason = health.is_demoted, health.reason
         if self._is_paused:  # the cause may be our withheld confirmation
             health.failure_count += 1
-        elif health.failed(event.reason, now_ns):
+        elif health.record_failure(event.reason, now_ns):
             self._lose(is_news=not was_demoted)
             return
         health.reason = reason  # a single missed response is not reported
@@ -248,13 +255,14 @@ class Device:
         self.report.track_clock(event, set_ns if self._clock.is_synchronised() else 0)
         errors = event.indications & _ERROR_INDICATIONS
         if errors:
-            self.health.reason = f"the outstation reports: {describe_indications(errors)}"
-        elif self.health.reason.startswith("the outstation reports:"):
-            self.health.reason = ""
+            reason = f"the outstation reports: {describe_indications(errors)}"
+            self.health.set_problem(_Cause.INDICATIONS, reason)
+        else:
+            self.health.clear_problem(_Cause.INDICATIONS)
         if new & Indications.DEVICE_RESTART and self.report.should_handle(Indications.DEVICE_RESTART):
             _log.info("outstation has restarted", extra={"device": self.name})
             self._is_set_up = False
-            if not self._is_paused and self.health.is_there:
+            if not self._is_paused and self.health.is_responding:
                 self._start(now_ns)
         elif new & Indications.NEED_TIME and self._settings.sets_time and not self._is_paused:
             self._tasks.add(self._time.start())
@@ -265,7 +273,7 @@ class Device:
         """Repeat the start-up sequence if writes were skipped while the gateway was not active."""
         if self._has_skipped_writes:
             self._has_skipped_writes = self._is_set_up = False
-            if self._is_up and not self._is_paused and self.health.is_there:
+            if self._is_up and not self._is_paused and self.health.is_responding:
                 self._start(now_ns)
 
     def authentication_failed(self, reason: str) -> None:
@@ -273,7 +281,7 @@ class Device:
         _log.error(
             "Secure Authentication with the outstation failed", extra={"device": self.name, "reason": reason}
         )
-        self.health.reason = self._authentication_error = reason
+        self.health.set_problem(_Cause.AUTHENTICATION, reason)
 
     def unreachable(self, reason: str, now_ns: int) -> None:
         """Demote the outstation because its link layer is not responding."""
@@ -430,7 +438,7 @@ class Device:
         reason = describe_rejected_request(task.name, errors, procedure=self._time.procedure)
         if reason != self.health.reason:
             _log.warning("outstation rejected a request", extra={"device": self.name, "reason": reason})
-        self.health.reason = reason
+        self.health.set_problem((_Cause.REJECTED, task.name), reason)
         if task.name == "unsolicited on":
             for number in self._settings.unsolicited:
                 self._timetable.repeat(f"class{number}", FALLBACK_NS, now_ns)
@@ -441,11 +449,11 @@ class Device:
 
     def _lose(self, *, is_news: bool) -> None:
         health = self.health
-        health.is_there = self.delivers = False
+        health.is_responding = self.delivers = False
         self._tasks.clear()
         self._timetable.clear()
         if is_news:
             fields = {"device": self.name, "remote": self.address, "reason": health.reason}
             _log.warning("outstation is not responding, retrying", extra=fields)
-        self._timetable.set("start", health.asked_again_ns)
+        self._timetable.set("start", health.retry_at_ns)
         self._gone(self)

@@ -168,7 +168,7 @@ class Dnp3Driver:
         error = next((health.reason for health in self.devices.values() if health.reason), "")
         state = LinkState.DOWN if error else LinkState.CONNECTING
         reason = f"connected, but no outstation sends values: {error or 'waiting for the integrity poll'}"
-        return msgspec.structs.replace(report, state=state, reason=reason)
+        return msgspec.structs.replace(report, state=state, reason=reason, is_unresponsive=True)
 
     def _delivers(self) -> bool:
         return not self.remotes or any(remote.delivers for remote in self.remotes.values())
@@ -252,7 +252,7 @@ class Dnp3Driver:
             self._writer.submit(remote, received, now_ns)
             if any(isinstance(item, Received) and item.unsolicited for item in received):
                 remote.record_activity(now_ns)
-            self._lost.heard(remote.intake)
+            self._lost.cancel_loss(remote.intake)
         for station_event in others:
             self._dispatch(self._remotes[station_event.session], station_event, now_ns)  # type: ignore[index]  # as above
         self._set_timer()
@@ -267,7 +267,7 @@ class Dnp3Driver:
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - the endpoint records it
         """Handle a lost connection. Outstations will resend unconfirmed events."""
         now_ns = self._clock.monotonic_ns()
-        has_responded = any(health.is_there for health in self.devices.values())
+        has_responded = any(health.is_responding for health in self.devices.values())
         if self._is_reopened and has_responded and now_ns - self._opened_ns >= CONNECTION_MIN_NS:
             self.endpoint.reopen(Reopen.AT_ONCE)  # many outstations close idle connections
         if self._delivers():
@@ -297,7 +297,7 @@ class Dnp3Driver:
         elif isinstance(event, ResponseComplete):
             self._commands.on_response(event)
             remote.on_response(event, now_ns)
-            self._lost.heard(remote.intake)
+            self._lost.cancel_loss(remote.intake)
         elif isinstance(event, Failed):
             self._commands.on_failure(event)
             remote.on_failure(event, now_ns)

@@ -22,7 +22,7 @@ from gateway.core.batch import Cause
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.ports import Sink
-from gateway.kit.backpressure_buffer import HeldBack
+from gateway.kit.backpressure_buffer import BackpressureBuffer
 from gateway.kit.commit_acknowledger import CommitAcknowledger
 
 PAUSE_TIMEOUT_NS: Final = 30_000_000_000
@@ -71,7 +71,9 @@ class JournalWriter:
         self._remotes: Final = tuple(remotes)
         self._wake: Final = wake
         self._waits_for_disk: Final = waits_for_disk
-        self._held: Final[HeldBack[_BufferedResponse]] = HeldBack(link, sink, most=HELD_MAX)
+        self._held: Final[BackpressureBuffer[_BufferedResponse]] = BackpressureBuffer(
+            link, sink, capacity=HELD_MAX
+        )
         self._uncommitted: Final[dict[Device, CommitAcknowledger[list[int]]]] = {
             remote: CommitAcknowledger(partial(self._confirm, remote.session)) for remote in remotes
         }

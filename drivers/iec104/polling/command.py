@@ -220,7 +220,7 @@ class StationCommands(DeviceCommands[Target, Action]):
 
     # DeviceCommands
 
-    def objection(self, target: Target, value: Value) -> str:
+    def check_value(self, target: Target, value: Value) -> str:
         """Return the reason why `value` cannot be written to the object, or "" if it can."""
         try:
             elements(target, value, select=False)
@@ -228,7 +228,7 @@ class StationCommands(DeviceCommands[Target, Action]):
             return str(error)
         return ""
 
-    def action_objection(self, target: Target, command: Command) -> str:  # noqa: ARG002 - true of any object
+    def check_action(self, target: Target, command: Command) -> str:  # noqa: ARG002 - true of any object
         """Return why the command's pulse cannot be sent exactly, or "" if it can."""
         if command.action.pulse_ns is None:
             return ""

@@ -150,7 +150,7 @@ class Device:
 
     def handle_report(self, asdu: Asdu, *, received_ns: int, now_ns: int) -> None:
         """Handle an ASDU that carries values."""
-        self.health.is_there = self._has_responded = self._has_delivered = True
+        self.health.is_responding = self._has_responded = self._has_delivered = True
         self.intake.handle(asdu, received_ns=received_ns, monotonic_ns=now_ns)
         if asdu.cause > Cause.FILE_TRANSFER:
             self._inquiries.on_values(now_ns)
@@ -196,7 +196,7 @@ class Device:
                 self.on_transfer_start(now_ns)
             return
         if self._inquiries.handle_response(asdu, now_ns):
-            self.health.is_there |= asdu.cause < Cause.UNKNOWN_TYPE
+            self.health.is_responding |= asdu.cause < Cause.UNKNOWN_TYPE
             if asdu.cause == Cause.UNKNOWN_COMMON_ADDRESS:
                 self._has_delivered = False
                 self.intake.end(MISSING, received_ns=self._clock.wall_ns(), monotonic_ns=now_ns)
@@ -331,13 +331,12 @@ class Device:
             reason = f"{step.description}: {error}"
             if reason != self.health.reason:
                 _log.warning("request to station failed", extra={"device": self.name, "reason": reason})
-            self.health.reason = reason
+            self.health.set_problem(step.type_id, reason)
             if step.type_id == TypeId.C_IC_NA_1:
                 self._timetable.set_by("interrogation", now_ns + RETRY_NS)
             return
-        if self.health.reason.startswith(step.description):
+        if self.health.clear_problem(step.type_id):
             _log.info("requests to station succeed again", extra={"device": self.name})
-            self.health.reason = ""
         if step.type_id == TypeId.C_IC_NA_1 and self._has_buffered_events:
             # Buffered events may have arrived after newer values, so interrogate again to get the current
             # state.

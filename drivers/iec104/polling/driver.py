@@ -35,7 +35,7 @@ from drivers.iec104.wire.window import UNACKNOWLEDGED_MAX
 from gateway.aio.endpoint import Endpoint, LinkState, Reopen
 from gateway.aio.link_report import link_report
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
-from gateway.aio.transport.pump import CLOSED_BY_PEER
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkReport
@@ -46,7 +46,7 @@ from gateway.core.ports import Sink
 from gateway.kit.event_batcher import COMM_LOST
 from gateway.kit.ignored_input import IgnoredInput
 from gateway.kit.lost_values import LostValues
-from gateway.kit.parse_error_log import NotUnderstood
+from gateway.kit.parse_error_log import ParseErrorLog
 
 _log = logging.getLogger("drivers.iec104")
 
@@ -113,7 +113,7 @@ class Iec104Driver:
         self._grace_ns = 0  # during failover, the link is reported as up until this time
         self._station_ns: int | None = None  # no later than the earliest deadline of any station
         self._lost: Final = LostValues(sink, clock)
-        self._not_understood: Final = NotUnderstood(_log, clock=clock, link=name)
+        self._not_understood: Final = ParseErrorLog(_log, clock=clock, link=name)
         self._reports: Final = Reports(
             name, self.stations, codec=self.session.codec, sink=sink, log=self._not_understood
         )
@@ -201,7 +201,7 @@ class Iec104Driver:
         error = next((health.reason for health in self.devices.values() if health.reason), "")
         state = LinkState.DOWN if error else LinkState.CONNECTING
         reason = f"connected, but no station sends values: {error or 'waiting for the interrogation'}"
-        return msgspec.structs.replace(report, state=state, reason=reason)
+        return msgspec.structs.replace(report, state=state, reason=reason, is_unresponsive=True)
 
     def _is_receiving_values(self) -> bool:
         stations = self.stations.values()
@@ -275,7 +275,8 @@ class Iec104Driver:
         self._active = None
         now_ns = self._clock.monotonic_ns()
         is_quiet = self._is_flowing and now_ns - (self._last_received_ns or self._started_ns) > IDLE_NS
-        if is_quiet and reason == CLOSED_BY_PEER and not connection.is_closing:
+        is_closed_by_peer = connection.endpoint.close_cause is CloseCause.PEER_CLOSED
+        if is_quiet and is_closed_by_peer and not connection.is_closing:
             connection.endpoint.reopen(Reopen.AT_ONCE)  # many stations close idle connections
         self._end_flow()
         self._writer.lost(connection)
@@ -307,7 +308,7 @@ class Iec104Driver:
                 if event.asdu.type_id in COMMAND_OF and not event.fault:
                     self._commands.handle_response(event.asdu)
             elif isinstance(event, Ignored):
-                self._not_understood.tell(event.fault, event.octets)
+                self._not_understood.record(event.fault, event.octets)
             elif isinstance(event, Started):
                 self._start_data_transfer(connection, now_ns)
             elif isinstance(event, Stopped):
@@ -316,7 +317,7 @@ class Iec104Driver:
                 self._writer.stop(connection, event)
             elif isinstance(event, Lost) and connection is self._active:
                 self._commands.lost(event.unsent)
-                self._executor.forget_selections()
+                self._executor.discard_selections()
         if reports:
             self._last_received_ns = now_ns
             self._writer.submit(connection, reports, now_ns)
@@ -341,7 +342,7 @@ class Iec104Driver:
         self._is_flowing = self._reports.deadlines_changed = True
         self._last_received_ns, self._tested_ns, self._started_ns = None, now_ns, now_ns
         for station in self.stations.values():
-            self._lost.heard(station.intake)
+            self._lost.cancel_loss(station.intake)
         self._writer.on_transfer_start()
         # otherwise the transfer has already stopped and no request can be sent
         if connection.session.state is State.STARTED:

@@ -17,7 +17,7 @@ from drivers.iec104.wire.session import State
 from drivers.iec104.wire.window import UNACKNOWLEDGED_MAX
 from gateway.core.clock import Clock
 from gateway.core.ports import Sink
-from gateway.kit.backpressure_buffer import STORAGE_CHECK_NS, HeldBack
+from gateway.kit.backpressure_buffer import STORAGE_CHECK_NS, BackpressureBuffer
 from gateway.kit.commit_acknowledger import CommitAcknowledger
 
 GATHER_NS: Final = 1_000_000  # acknowledged frames that arrive within this interval are written together
@@ -35,7 +35,9 @@ class JournalWriter:
         self._clock: Final = clock
         self._waits_for_disk: Final = waits_for_disk
         # each frame with the monotonic time of its arrival
-        self._held: Final[HeldBack[tuple[int, Received]]] = HeldBack(link, sink, most=UNACKNOWLEDGED_MAX)
+        self._held: Final[BackpressureBuffer[tuple[int, Received]]] = BackpressureBuffer(
+            link, sink, capacity=UNACKNOWLEDGED_MAX
+        )
         self._previous_uncommitted: CommitAcknowledger[int] | None = (
             None  # uncommitted frames of a closed connection
         )

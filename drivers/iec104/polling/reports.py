@@ -12,7 +12,7 @@ from drivers.iec104.polling.device import Device
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.events import Received
 from gateway.core.ports import Receipt, Sink
-from gateway.kit.parse_error_log import NotUnderstood
+from gateway.kit.parse_error_log import ParseErrorLog
 
 _log = logging.getLogger("drivers.iec104")
 
@@ -21,7 +21,7 @@ class Reports:
     """Dispatches the reports of all stations on one link."""
 
     def __init__(
-        self, link: str, stations: Mapping[int, Device], *, codec: Codec, sink: Sink, log: NotUnderstood
+        self, link: str, stations: Mapping[int, Device], *, codec: Codec, sink: Sink, log: ParseErrorLog
     ) -> None:
         """`stations` is keyed by common address."""
         self.deadlines_changed = False  # the stations' deadlines may have changed and must be recomputed
@@ -83,10 +83,10 @@ class Reports:
             stations = [station]
         if event.fault:
             facts = {} if station is None else {"device": station.name}
-            self._not_understood.tell(event.fault, octets, facts)
+            self._not_understood.record(event.fault, octets, facts)
         elif station is not None:
             error = f"unknown type {asdu.type_id}"
-            self._not_understood.tell(error, octets, {"device": station.name}, once=asdu.type_id)
+            self._not_understood.record(error, octets, {"device": station.name}, once=asdu.type_id)
         else:
             self._count_unknown_station(asdu)
         named, is_broken = codec.apparent_addresses(asdu), bool(event.fault)

@@ -41,7 +41,7 @@ from gateway.core.health.admission import Phase
 from gateway.core.ordered_set import OrderedSet
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
-from gateway.kit.parse_error_log import NotUnderstood
+from gateway.kit.parse_error_log import ParseErrorLog
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 
 _log = logging.getLogger("gateway.iec104")
@@ -148,7 +148,7 @@ class Server(Protocol):
     def frames(self) -> FrameLog: ...
 
     @property
-    def not_understood(self) -> NotUnderstood: ...
+    def not_understood(self) -> ParseErrorLog: ...
 
     @property
     def select_ns(self) -> int: ...
@@ -283,7 +283,7 @@ class Client:
             self._requeue(event.unconfirmed, event.unsent)
             self._group.stop(self)
         elif isinstance(event, Received | Ignored):
-            self._server.not_understood.tell(event.fault, event.octets, {"client": self.host})
+            self._server.not_understood.record(event.fault, event.octets, {"client": self.host})
             # acknowledged like any other frame, or the client would repeat it
             if isinstance(event, Received):
                 self._requests.handle_undecodable(self.session.codec.first_object(event.octets))

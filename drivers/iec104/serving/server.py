@@ -38,7 +38,7 @@ from gateway.core.point import Layout
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.disk.exchange import read_or_log, write_atomic
-from gateway.kit.parse_error_log import NotUnderstood
+from gateway.kit.parse_error_log import ParseErrorLog
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
@@ -90,7 +90,7 @@ class Iec104Server:
         self.launch: Final = launch
         self.clock: Final = clock
         self.frames: Final = FrameLog(describe_for_frame_log)  # shared by all connections
-        self.not_understood: Final = NotUnderstood(_log, clock=clock, link=name)
+        self.not_understood: Final = ParseErrorLog(_log, clock=clock, link=name)
         self.select_ns: Final = select_ns
         self._periods: Final = {Cause.PERIODIC: cyclic_ns, Cause.BACKGROUND_SCAN: background_ns}
         self._due: dict[Cause, int] = {}

@@ -150,7 +150,7 @@ class ConnectionWatch:
                 extra={"link": self._link, "address": self._endpoint.address},
             )
         if self._connections.follows_unresponsive or all(
-            device.health.is_left_alone(now_ns) for device in devices
+            device.health.is_backing_off(now_ns) for device in devices
         ):
             for device in devices:
                 device.on_reconnect()

@@ -108,7 +108,9 @@ class Device:
         """Whether the device is expected to respond if the connection works."""
         health = self.health
         return (
-            health.has_answered and not health.is_demoted and any(scan.assembly.blocks for scan in self.scans)
+            health.has_responded
+            and not health.is_demoted
+            and any(scan.assembly.blocks for scan in self.scans)
         )
 
     def probe_pdu(self) -> bytes:
@@ -132,7 +134,7 @@ class Device:
 
     def on_reconnect(self) -> None:
         """Allow an immediate retry after a reconnect."""
-        self.health.asked_again_ns = 0
+        self.health.retry_at_ns = 0
 
 
 class Scan:
@@ -223,8 +225,8 @@ class Scan:
             if self._is_learning:
                 self._learn(self._plan.after_success(job.block.block))
             health = self.device.health
-            if health.failures_in_row or not health.is_there:
-                health.answered()
+            if health.consecutive_failures or not health.is_responding:
+                health.record_response()
             self._waiting -= 1
             return _WAIT if self._waiting else self._after_last_response()
         if isinstance(event, ExceptionResponse):
@@ -239,19 +241,19 @@ class Scan:
         else:
             assert isinstance(event, Mismatched)
             reason = f"unexpected response: found {event.found}, expected {event.expected}"
-        self.device.health.failed(reason, now_ns, sent_ns=job.sent_ns)
+        self.device.health.record_failure(reason, now_ns, sent_ns=job.sent_ns)
         if isinstance(event, Mismatched) and event.is_misshapen and self._is_last_attempt(job):
             verdict = self._handle_malformed(job, reason, now_ns)
             if verdict is not None:
                 return verdict
         # If the device has never responded, poll the others first to see whether the link works at all.
-        return self._retry_or_abort(job, is_now=self.device.health.has_answered)
+        return self._retry_or_abort(job, is_now=self.device.health.has_responded)
 
     def on_closed_without_response(self, job: ReadJob, now_ns: int) -> NextStep:
         """Handle a request for which the peer has repeatedly closed the connection instead of responding."""
         if job.is_named:
             return self.skip(job, _LOST)
-        self.device.health.failed("connection closed without a response", now_ns, sent_ns=job.sent_ns)
+        self.device.health.record_failure("connection closed without a response", now_ns, sent_ns=job.sent_ns)
         return self._retry_or_abort(job, is_now=False)
 
     def _is_last_attempt(self, job: ReadJob) -> bool:
@@ -263,11 +265,11 @@ class Scan:
         Return None if the block cannot be split and this run has had no valid response.
         """
         if not job.is_probe and self._plan.halves_of(job.block.block):
-            self.device.health.answered()
+            self.device.health.record_response()
             return self._bisect(job, now_ns)
         if not self.first_ns:
             return None
-        self.device.health.answered()
+        self.device.health.record_response()
         self._record_block_error(job, reason, now_ns)
         return self.skip(job, q.BAD | q.DEVICE_FAILURE)
 
@@ -340,9 +342,11 @@ class Scan:
     def _handle_exception(self, job: ReadJob, code: int, now_ns: int) -> NextStep:
         device = self.device
         if code in _UNREACHABLE:
-            device.health.failed(pdu.describe_exception(code), now_ns, sent_ns=job.sent_ns, is_refusal=True)
+            device.health.record_failure(
+                pdu.describe_exception(code), now_ns, sent_ns=job.sent_ns, is_refusal=True
+            )
             return self._retry_or_abort(job, is_now=False)
-        device.health.answered()
+        device.health.record_response()
         is_part_refused = code == ExceptionCode.ILLEGAL_DATA_VALUE and bool(
             self._plan.halves_of(job.block.block)
         )

@@ -374,7 +374,7 @@ class ModbusDriver:
             if self._guard.is_read_only():
                 continue
             device = self.units.get(heartbeat.device)
-            if self._queue.link is Link.LOST or (device is not None and device.health.is_left_alone(now_ns)):
+            if self._queue.link is Link.LOST or (device is not None and device.health.is_backing_off(now_ns)):
                 continue
             if self._queue.urgent.has_capacity():
                 future = self._queue.urgent.add(

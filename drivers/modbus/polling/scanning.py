@@ -103,9 +103,9 @@ class Scanning:
             health = scan.device.health
             if self._queue.link is Link.LOST:
                 self._skip(scan, now_ns)
-            elif not health.is_there and health.is_left_alone(now_ns):
+            elif not health.is_responding and health.is_backing_off(now_ns):
                 self.report_lost(scan, health.reason)
-                self._done(scan, now_ns, again_ns=health.asked_again_ns)
+                self._done(scan, now_ns, again_ns=health.retry_at_ns)
             elif is_blocked:
                 self.paused_scans += 1
                 self._done(scan, now_ns, again_ns=now_ns + STORAGE_CHECK_NS)
@@ -296,7 +296,7 @@ class Scanning:
         counter = scan.device.counter
         if counter is not None:
             counter_state_changed = counter.check(scan.layout, batch.values, now_ns)
-            scan.device.health.doubt = counter.reason
+            scan.device.health.warning = counter.reason
             if counter.is_frozen:
                 batch = stale(batch)
         if parts.published:
@@ -322,7 +322,7 @@ class Scanning:
         device.lost()
         for other in device.scans:
             self.report_lost(other, device.health.reason)
-        return device.health.asked_again_ns if device.health.is_demoted else now_ns + _LOST_WAIT_NS
+        return device.health.retry_at_ns if device.health.is_demoted else now_ns + _LOST_WAIT_NS
 
     def _done(self, scan: Scan, now_ns: int, *, defer_ns: int = 0, again_ns: int | None = None) -> None:
         before_ns = self.schedule.deadline_ns()

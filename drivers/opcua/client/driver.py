@@ -209,7 +209,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
 
     def read_now(self, device: str) -> None:
         """Read all tags of a device now. If the link is down, reconnect without waiting for the backoff."""
-        self._connection.hurry()
+        self._connection.skip_backoff()
         if self._monitoring is not None:
             self._schedule_read([item for item in self._items if item.station.health.name == device])
 
@@ -240,7 +240,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
 
     async def _keep_connected(self) -> None:
         await self._unread.start()
-        await self._connection.keep(self._run_session, lost=self._on_disconnect)
+        await self._connection.keep_open(self._run_session, lost=self._on_disconnect)
 
     @asynccontextmanager
     async def _connect(self) -> AsyncIterator[ServerSession]:
@@ -301,9 +301,9 @@ class OpcUaClient(DeviceCommands[Item, None]):
                 tasks.create_task(session.renew())
                 tasks.create_task(session.keep_open())
                 for station in self._stations:
-                    station.health.answered()
+                    station.health.record_response()
                     station.update_status()
-                    self._reports.heard(station.batcher)
+                    self._reports.cancel_loss(station.batcher)
                 server_ns = await session.read_time()
                 monitoring.report_clock(server_ns)
                 await self._unread.restore(server_ns)
@@ -336,7 +336,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         now_ns = self._clock.monotonic_ns()
         for station in self._stations:
             self._reports.lose(station.batcher)
-            station.health.failed(reason or self._connection.reason_down, now_ns)
+            station.health.record_failure(reason or self._connection.reason_down, now_ns)
             station.health.demote(now_ns)
 
     def _count(self, values: int) -> None:
@@ -396,7 +396,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         reason = reason or self._connection.reason_down
         return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)
 
-    def objection(self, target: Item, value: Value) -> str:
+    def check_value(self, target: Item, value: Value) -> str:
         """Return why `value` is rejected, or an empty string.
 
         A method that takes no value is called with true.

@@ -116,7 +116,7 @@ class Intake:
             if status and is_live and is_unreadable(status):
                 reason = f"{item.address}: {name_of(status)}"
                 self.unreadable.add(item)
-                if not station.batcher.is_news(item.column, value, quality):
+                if not station.batcher.has_changed(item.column, value, quality):
                     continue  # a retry has failed again
             if reason or station.faults:
                 station.set_error(item.point.tag, reason)

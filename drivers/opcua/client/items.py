@@ -198,7 +198,7 @@ class Item:
         """
         if cause is not Cause.HISTORY:
             is_filtered = self.filters_locally and not self.skips_filter
-            return not is_filtered or self.station.batcher.is_news(self.column, value, quality)
+            return not is_filtered or self.station.batcher.has_changed(self.column, value, quality)
         before = self.last_history_value
         if (
             self.deadband

@@ -17,6 +17,7 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Operation, Outcome, RefusalCause
 from gateway.core.pair.late_inhibition import reject_if_inhibited
 from gateway.core.point import Value
+from gateway.kit.aliases import MethodAliases
 from gateway.kit.line_queue import URGENCY, Urgency
 from gateway.kit.writes.command_slots import CommandSlots
 from gateway.kit.writes.read_back import ReadBack, Verification
@@ -54,14 +55,14 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
     A target describes how one tag is written. A selection holds the state that `operate` and `cancel` need.
     """
 
-    def objection(self, target: TargetT, value: Value) -> str:  # noqa: ARG002 - used by subclasses
+    def check_value(self, target: TargetT, value: Value) -> str:  # noqa: ARG002 - used by subclasses
         """Validate a value without contacting the device.
 
         Return the rejection reason, or "" if it is valid.
         """
         return ""
 
-    def action_objection(self, target: TargetT, command: Command) -> str:  # noqa: ARG002 - used by subclasses
+    def check_action(self, target: TargetT, command: Command) -> str:  # noqa: ARG002 - used by subclasses
         """Return why the target cannot perform `command.action`, such as a pulse's duration, or ""."""
         return ""
 
@@ -90,7 +91,7 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
         """
         raise NotImplementedError
 
-    def forget(self, target: TargetT, selection: SelectionT) -> None:
+    def discard_selection(self, target: TargetT, selection: SelectionT) -> None:
         """Discard an unused selection without sending anything to the device."""
 
     # used by subclasses
@@ -107,6 +108,16 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
         """Return how to verify the command by read-back, or None if the device's confirmation is enough."""
         return None
 
+    # The hooks of earlier releases. `CommandExecutor` calls these, so that a driver can define either name.
+
+    def objection(self, target: TargetT, value: Value) -> str:
+        """Call `check_value`."""
+        return self.check_value(target, value)
+
+    def forget(self, target: TargetT, selection: SelectionT) -> None:
+        """Call `discard_selection`."""
+        self.discard_selection(target, selection)
+
 
 class _Selected(msgspec.Struct, Generic[TargetT, SelectionT], frozen=True):
     target: TargetT
@@ -114,7 +125,7 @@ class _Selected(msgspec.Struct, Generic[TargetT, SelectionT], frozen=True):
     selection: SelectionT | None
 
 
-class CommandExecutor(Generic[TargetT, SelectionT]):
+class CommandExecutor(MethodAliases, Generic[TargetT, SelectionT]):
     """A `CommandTarget`, `ValidatingTarget` and `SelectTarget` for the devices of one link."""
 
     def __init__(
@@ -162,7 +173,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
             selections.at(len(self._selections), SELECTIONS_MAX, self._discarded),
         )
 
-    def forget_selections(self) -> None:
+    def discard_selections(self) -> None:
         """Discard all selections after the connection is lost."""
         self._selections.clear()
 
@@ -171,9 +182,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         target = self._targets.get((command.device, command.tag))
         if target is None:
             return ""
-        return self._commands.objection(target, command.value) or self._commands.action_objection(
-            target, command
-        )
+        return self._commands.objection(target, command.value) or self._commands.check_action(target, command)
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
         """Return the value rounded as it would be written. Implements `RoundingTarget.written_value`."""
@@ -254,7 +263,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         """
         if reason := self._commands.objection(target, command.value):
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
-        if reason := self._commands.action_objection(target, command):
+        if reason := self._commands.check_action(target, command):
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OPERATION)
         return await self._slots[command.device].enter(command, waits=waits)
 
@@ -287,6 +296,9 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
             return await verification.result(command, peer=self._peer)
         finally:
             verification.end()
+
+    # Names in earlier releases
+    forget_selections = discard_selections
 
 
 def _not_writable(command: Command) -> CommandResult:
