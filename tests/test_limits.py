@@ -116,7 +116,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "drivers.iec104.one_shot_client.OneShotClient._received": (
         "RECEIVED_MAX, then the tool closes the connection"
     ),
-    "gateway.cluster.state.store.Store._changes": "a ring buffer for watchers, which are notified of gaps",
+    "gateway.cluster.keyvalue.store.Store._changes": "a ring buffer for watchers, which are notified of gaps",
     "gateway.cluster.wire.sessions.BaseSession._out": "one frame for each of a few responses",
     "gateway.cluster.storage.engines.nats_log.Subscription._messages": (
         "flow control: the server waits for `_acknowledge_flow_control`"

@@ -8,11 +8,11 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.clients import REQUEST_TIMEOUT_NS
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up
+from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.keyvalue.watchers import Watchers
 from gateway.cluster.server.member import Member
 from gateway.cluster.server.requests import Rejection, UnknownOutcome
-from gateway.cluster.state.queries import RESULT_KEYS_MAX, look_up
-from gateway.cluster.state.store import Store
-from gateway.cluster.state.watchers import Watchers
 from gateway.cluster.subscriptions import Subscriptions
 from gateway.cluster.wire.caching import (
     KEYS_END,

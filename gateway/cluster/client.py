@@ -17,11 +17,11 @@ from typing import Final, Self, TypeAlias
 import msgspec
 
 from gateway.cluster.consensus.strategy import NOBODY, NodeId
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.remote.lease import Lease
 from gateway.cluster.remote.link import RESPONSE_TIMEOUT_NS, Link, NoAnswer, RequestFactory, open_link
 from gateway.cluster.remote.watch import Watch
-from gateway.cluster.state.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Close, Delete, Open, Operation, Outcome, Put
 from gateway.cluster.wire.files import (

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.cluster.consensus.pbft.keys import Keys
 from gateway.cluster.consensus.strategy import NOBODY
+from gateway.cluster.keyvalue.queries import history_marks, look_up
+from gateway.cluster.keyvalue.watchers import Watchers
 from gateway.cluster.remote.vouching import authenticate_reply
 from gateway.cluster.server.member import Member
 from gateway.cluster.server.requests import Rejection, RequestResult, ResultCallback, UnknownOutcome
-from gateway.cluster.state.queries import history_marks, look_up
-from gateway.cluster.state.watchers import Watchers
 from gateway.cluster.wire.caching import CacheRequest
 from gateway.cluster.wire.changes import Follow
 from gateway.cluster.wire.commands import Operation, Outcome, Put

@@ -5,9 +5,9 @@ protocol: replicated key-value store of 1 to 7 gateways; Raft as described by On
 stack: {status: done, how: "custom cores, log, store and transport, see docs/development/cluster.md"}
 
 store:
-  put, delete, compare, transactions, ranges, leases, sessions: {status: done, proof: [tests/cluster/state/test_store.py]}
+  put, delete, compare, transactions, ranges, leases, sessions: {status: done, proof: [tests/cluster/keyvalue/test_store.py]}
   linearizable under loss, delay, partitions, crashes and clock errors: {status: done, how: "simulated", proof: [tests/simulation/test_simulated_cluster.py, tests/simulation/test_mutants.py]}
-  clients watch keys, and get every revision once and in order even if their member is killed: {status: done, proof: [tests/cluster/state/test_watching.py, tests/cluster/test_watch_client.py, tests/cluster/test_watching_members.py]}
+  clients watch keys, and get every revision once and in order even if their member is killed: {status: done, proof: [tests/cluster/keyvalue/test_watching.py, tests/cluster/test_watch_client.py, tests/cluster/test_watching_members.py]}
   "`gateway cluster watch`": {status: done, proof: [tests/cluster/test_watch_command.py]}
   keys that are deleted when their client goes away (leases): {status: done, proof: [tests/cluster/remote/test_lease.py]}
   a running watch detects a restored store that has reused its revision: {status: done, proof: [tests/cluster/cache/test_slow_line.py]}
@@ -40,8 +40,8 @@ real processes:
   snapshot to a file, and a new cluster restored from it: {status: done, proof: [tests/cluster/test_other_algorithms.py]}
 
 refused, and nothing changed:
-  wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/state/test_rejections.py]}
-  replayed and oversized frames, invalid data, corrupt and older snapshots: {status: done, proof: [tests/cluster/state/test_rejections.py, tests/cluster/test_cluster_frames.py]}
+  wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/keyvalue/test_rejections.py]}
+  replayed and oversized frames, invalid data, corrupt and older snapshots: {status: done, proof: [tests/cluster/keyvalue/test_rejections.py, tests/cluster/test_cluster_frames.py]}
   another member's state: {status: done, proof: [tests/cluster/embedded/test_cluster_init.py]}
   all other members reject a duplicate of a member: {status: todo, why: "a member that has not seen the state that the duplicate lacks may accept the duplicate, and then rejects the original"}
   revoked certificates: {status: todo, why: "revocation lists are not read; remove the member from `members`"}

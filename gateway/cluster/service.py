@@ -25,6 +25,7 @@ from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import NOBODY, NodeId, Record, Transfer
 from gateway.cluster.files.member_files import MemberFiles
 from gateway.cluster.incoming import Identity, IncomingConnections
+from gateway.cluster.keyvalue.watchers import Watchers
 from gateway.cluster.membership.admission import FIRST_START_WAIT_S, RESTART_WAIT_S, Admission, Advice
 from gateway.cluster.membership.exclusion import Exclusion
 from gateway.cluster.membership.state_loss import SAVE_NS, StateLossCheck, StateLostError
@@ -36,7 +37,6 @@ from gateway.cluster.server.member_io import MemberMessage
 from gateway.cluster.server.node import GroupSpec, Node
 from gateway.cluster.server.requests import RequestResult
 from gateway.cluster.server.snapshots import NewSnapshot
-from gateway.cluster.state.watchers import Watchers
 from gateway.cluster.wire.files import FileRequest
 from gateway.cluster.wire.frames import ClientRequest, Condition, Reply
 from gateway.cluster.wire.sessions import SnapshotReceived

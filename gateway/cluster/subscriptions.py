@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.wire.caching import (
     COMPARED_KEYS_MAX,
     PIECE_BYTES_MAX,

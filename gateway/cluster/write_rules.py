@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.rejections import KEPT, NOT_HERE, WriteDeniedError
 from gateway.cluster.origin_markers import ReadRange, WriterOrigin
 from gateway.cluster.replication.rules import RuleFinder
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.rejections import KEPT, NOT_HERE, WriteDeniedError
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Transaction, operation_error
 

@@ -6,9 +6,9 @@ import pytest
 
 from gateway.cluster.consensus.strategy import NOBODY, Members, Snapshot
 from gateway.cluster.embedded.initialise import _restore
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.membership.state_loss import create_runs_file
 from gateway.cluster.server.snapshots import Snapshots, encode_snapshot
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import Put, Request
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from gateway.cluster.state.queries import read_changes
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.queries import read_changes
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Operation, Put, Request, Transaction
 from gateway.cluster.wire.frames import Reply

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.cluster.clients import execute
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.origin_markers import MARKERS, OVERWRITTEN
 from gateway.cluster.server.requests import Rejection, UnknownOutcome
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import Delete, Outcome, Put, Request
 from gateway.cluster.wire.frames import ClientRequest
 from gateway.cluster.write_rules import WriteRules

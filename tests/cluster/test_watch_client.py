@@ -13,10 +13,10 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.cluster.client import ClusterClient, NoAnswer
 from gateway.cluster.incoming import client_name_of, contexts, member_dns_name
+from gateway.cluster.keyvalue import store as store_module
+from gateway.cluster.keyvalue import watchers
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.remote import link as link_module
-from gateway.cluster.state import store as store_module
-from gateway.cluster.state import watchers
 from gateway.cluster.wire.changes import Follow, end_of
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.cluster.wire.frames import VERSION, Asks, ClientHello, ClientRequest, Welcome, encode_frame

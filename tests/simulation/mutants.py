@@ -21,8 +21,8 @@ from gateway.cluster.consensus.raft.messages import Append, Vote, Voted
 from gateway.cluster.consensus.raft.raft import Raft
 from gateway.cluster.consensus.replicated_log import ReplicatedLog
 from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot
+from gateway.cluster.keyvalue.store import Session, Store
 from gateway.cluster.server.member import Member
-from gateway.cluster.state.store import Session, Store
 from tests.disk.faulty import FaultyFileSystem
 from tests.simulation import schedules
 

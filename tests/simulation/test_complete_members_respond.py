@@ -10,10 +10,10 @@ import pytest
 from gateway.cluster.consensus.pbft.keys import sign_message
 from gateway.cluster.consensus.pbft.messages import ENCODER, Reply, Request
 from gateway.cluster.consensus.strategy import NOBODY, Members, Snapshot
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.server.byzantine_member import CommandResult
 from gateway.cluster.server.requests import RequestResult, UnknownOutcome
 from gateway.cluster.server.snapshots import encode_snapshot
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import Grant, Outcome, Put
 from tests.cluster.consensus.pbft.pbft_group import CLIENT
 from tests.simulation.liars import ToyKeys

@@ -22,13 +22,13 @@ from gateway.cluster.consensus.strategy import (
     Transfer,
     WantsSnapshot,
 )
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.server import requests as requests_module
 from gateway.cluster.server.log import MemberLog
 from gateway.cluster.server.member import JOIN_ENTRIES, JOIN_EVERY_NS, POLL_INTERVAL_NS, Member
 from gateway.cluster.server.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
 from gateway.cluster.server.requests import Rejection
 from gateway.cluster.server.snapshots import NewSnapshot, encode_snapshot
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import Grant, Outcome, Put, Request, encode_request
 from tests.disk.faulty import FaultyFileSystem
 from tests.simulation.campaign import ALGORITHMS

@@ -6,9 +6,9 @@ import random
 
 import pytest
 
+from gateway.cluster.keyvalue import store as store_module
+from gateway.cluster.keyvalue.queries import read_changes
 from gateway.cluster.server.member import Member
-from gateway.cluster.state import store as store_module
-from gateway.cluster.state.queries import read_changes
 from gateway.cluster.wire.changes import Change, end_of
 from gateway.cluster.wire.frames import Reply
 from gateway.cluster.wire.watch import Compacted, WatchCursor

@@ -7,8 +7,8 @@ from typing import Final
 
 from gateway.cluster.cache.connection import require_outcome
 from gateway.cluster.client import RangeResult
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.remote.link import Link
-from gateway.cluster.state.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.caching import KEYS_END, CurrentValue, Sync, Synced
 from gateway.cluster.wire.changes import end_of, prefix_start
 from gateway.cluster.wire.frames import ClientRequest, RangeRequest

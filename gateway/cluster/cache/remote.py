@@ -10,9 +10,9 @@ import msgspec
 from gateway.cluster.cache.connection import StoreConnection, require_outcome
 from gateway.cluster.cache.older_member import OlderMember, read_range
 from gateway.cluster.client import RangeResult
+from gateway.cluster.keyvalue.rejections import RejectionKind, build_error
+from gateway.cluster.keyvalue.store import UNKNOWN_SESSION
 from gateway.cluster.remote.link import Link, NoAnswer
-from gateway.cluster.state.rejections import RejectionKind, build_error
-from gateway.cluster.state.store import UNKNOWN_SESSION
 from gateway.cluster.wire.caching import (
     PIECE_BYTES_MAX,
     Piece,

@@ -25,7 +25,7 @@ from gateway.cluster.cache.sieve import Sieve
 from gateway.cluster.cache.subscriber import Subscriber
 from gateway.cluster.cache.write_queue import WriteQueue, operation_for, size_of
 from gateway.cluster.client import NoAnswer, end_of
-from gateway.cluster.state.queries import RESULT_KEYS_MAX
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.changes import prefix_start
 from gateway.cluster.wire.commands import operation_error
 from gateway.cluster.wire.files import FileReference

@@ -19,8 +19,8 @@ from gateway.cluster.cache.copies import Copies
 from gateway.cluster.cache.file import CachedValue, PendingChange
 from gateway.cluster.cache.file_copies import FileCopies
 from gateway.cluster.cache.remote import RemoteStore
+from gateway.cluster.keyvalue.rejections import InvalidWriteError, WriteDeniedError
 from gateway.cluster.remote.link import NoAnswer
-from gateway.cluster.state.rejections import InvalidWriteError, WriteDeniedError
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.cluster.wire.files import FileReference
 from gateway.core.clock import Clock

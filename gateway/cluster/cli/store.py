@@ -13,7 +13,7 @@ from gateway.cluster.api import PATH, PAUSED_COPY, Applied, ChangeView, KeysView
 from gateway.cluster.cli.storage_requests import request_sites
 from gateway.cluster.cli.watch import format_change
 from gateway.cluster.embedded.member_record import DIRECTORY
-from gateway.cluster.state.queries import RESULT_KEYS_MAX
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import format_count

@@ -6,10 +6,8 @@ import secrets
 from collections.abc import Callable
 from typing import Final
 
-from gateway.cluster.server.member import Member
-from gateway.cluster.server.requests import RequestResult, ResultCallback, UnknownOutcome
-from gateway.cluster.state.watchers import Watchers
-from gateway.cluster.state.write_requests import (
+from gateway.cluster.keyvalue.watchers import Watchers
+from gateway.cluster.keyvalue.write_requests import (
     RESPONSE_TIMEOUT_S,
     WRITE_RESPONSES,
     cancel_transaction,
@@ -17,6 +15,8 @@ from gateway.cluster.state.write_requests import (
     resubmit_transaction,
     submit_transaction,
 )
+from gateway.cluster.server.member import Member
+from gateway.cluster.server.requests import RequestResult, ResultCallback, UnknownOutcome
 from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put
 from gateway.cluster.wire.frames import Reply
 from gateway.cluster.wire.watch import Compacted, WatchCursor

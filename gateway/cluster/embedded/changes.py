@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from gateway.cluster.api import ChangesView, ChangeView, WatchRequest
 from gateway.cluster.embedded.reads import missing_copy_error
+from gateway.cluster.keyvalue.queries import history_marks
+from gateway.cluster.keyvalue.watchers import Watchers
 from gateway.cluster.server.member import Member
-from gateway.cluster.state.queries import history_marks
-from gateway.cluster.state.watchers import Watchers
 from gateway.cluster.wire.changes import Change, end_of, prefix_start
 from gateway.cluster.wire.frames import Reply
 from gateway.cluster.wire.watch import Compacted, WatchCursor

@@ -14,10 +14,10 @@ from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, Members, Re
 from gateway.cluster.embedded.initialise import locked
 from gateway.cluster.embedded.member_record import DIRECTORY, MemberRecord, member_record_file
 from gateway.cluster.embedded.settings import GROUP
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.server.byzantine_member import replay
 from gateway.cluster.server.log import MemberLog, RecoveredRecord
 from gateway.cluster.server.snapshots import Snapshots, decode_snapshot, encode_snapshot
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import decode_request
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from gateway.cluster.keyvalue.evicted_copies import PREFIXES, PREFIXES_END, WANTED, evicted_prefixes
 from gateway.cluster.server.member import Member
 from gateway.cluster.server.requests import Rejection, UnknownOutcome
-from gateway.cluster.state.evicted_copies import PREFIXES, PREFIXES_END, WANTED, evicted_prefixes
 from gateway.cluster.wire.commands import Put
 from gateway.core.clock import Clock
 

@@ -22,12 +22,12 @@ from gateway.cluster.consensus.strategy import Members, Transfer
 from gateway.cluster.embedded.changes import follow
 from gateway.cluster.embedded.reads import RETRY_S, missing_copy_error, read
 from gateway.cluster.embedded.settings import GROUP
+from gateway.cluster.keyvalue.paused_rules import PausedKeys
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up
+from gateway.cluster.keyvalue.write_requests import is_for_agent
 from gateway.cluster.server.member import Member
 from gateway.cluster.server.requests import Rejection, RequestResult, ResultCallback, UnknownOutcome
 from gateway.cluster.service import ClusterMember
-from gateway.cluster.state.paused_rules import PausedKeys
-from gateway.cluster.state.queries import RESULT_KEYS_MAX, look_up
-from gateway.cluster.state.write_requests import is_for_agent
 from gateway.cluster.wire.changes import end_of, prefix_start
 from gateway.cluster.wire.commands import Delete, Outcome, Put
 from gateway.cluster.wire.frames import RangeRequest

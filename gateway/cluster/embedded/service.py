@@ -29,6 +29,7 @@ from gateway.cluster.embedded.settings import (
 from gateway.cluster.embedded.status import member_components, member_health, member_view
 from gateway.cluster.embedded.tls import MemberTls, load_tls, tls_files_of
 from gateway.cluster.file_api import ClusterFiles
+from gateway.cluster.keyvalue.write_requests import COMMANDS
 from gateway.cluster.membership.absence import describe_absence
 from gateway.cluster.metrics import cluster_families
 from gateway.cluster.peers import MemberAddress
@@ -36,7 +37,6 @@ from gateway.cluster.server.member import Member
 from gateway.cluster.server.node import GroupSpec
 from gateway.cluster.server.requests import Rejection, RequestResult, UnknownOutcome
 from gateway.cluster.service import ClusterMember
-from gateway.cluster.state.write_requests import COMMANDS
 from gateway.cluster.wire.commands import Outcome, Put
 from gateway.config.site import Site
 from gateway.core.bounded import Level

@@ -10,11 +10,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from gateway.cluster.consensus.strategy import Kind, Record
+from gateway.cluster.keyvalue.reserved_keys import RESERVED
+from gateway.cluster.keyvalue.store import Lease, Store
 from gateway.cluster.server.member import Member
 from gateway.cluster.server.requests import Rejection, RequestResult, UnknownOutcome
 from gateway.cluster.service import CLIENTS_GROUP, ClusterMember
-from gateway.cluster.state.reserved_keys import RESERVED
-from gateway.cluster.state.store import Lease, Store
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import (
     Check,

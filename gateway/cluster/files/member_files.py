@@ -19,9 +19,9 @@ from gateway.cluster.files.checked_contents import DAMAGED, CheckedContents
 from gateway.cluster.files.contents import Contents, NewContent
 from gateway.cluster.files.file_exchange import RETRY_DELAY_S, ContentMissingError, FileExchange
 from gateway.cluster.incoming import Identity
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.remote.link import NoAnswer, open_link
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import Outcome
 from gateway.cluster.wire.files import (
     PIECE_BYTES_MAX,

@@ -15,10 +15,10 @@ import msgspec
 from gateway.cluster.consensus.pbft.messages import Request, decode_batch
 from gateway.cluster.consensus.pbft.messages import decode_request as decode_signed
 from gateway.cluster.consensus.strategy import ByzantineStrategy, NodeId, Record, Replied, Strategy
+from gateway.cluster.keyvalue.queries import look_up
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.server.parts import PART_BYTES, split_snapshot
 from gateway.cluster.server.snapshots import encode_snapshot
-from gateway.cluster.state.queries import look_up
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import (
     Grant,
     Operation,

@@ -33,15 +33,15 @@ from gateway.cluster.consensus.strategy import (
     Transfer,
     WantsSnapshot,
 )
+from gateway.cluster.keyvalue.leases import Leases
+from gateway.cluster.keyvalue.reserved_keys import RESERVED_ERROR, changes_reserved_keys, needs_current_copy
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.server.byzantine_member import ByzantineMember, as_byzantine_strategy
 from gateway.cluster.server.log import GroupId, MemberLog
 from gateway.cluster.server.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
 from gateway.cluster.server.parts import GotPart, Outline, SnapshotTransfer, WantParts
 from gateway.cluster.server.requests import Rejection, RequestResult, Requests, ResultCallback, UnknownOutcome
 from gateway.cluster.server.snapshots import NewSnapshot, check_snapshot, decode_verified_state
-from gateway.cluster.state.leases import Leases
-from gateway.cluster.state.reserved_keys import RESERVED_ERROR, changes_reserved_keys, needs_current_copy
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import (
     Operation,
     Outcome,

@@ -15,13 +15,13 @@ import msgspec
 from gateway.cluster.algorithm import Algorithm, LogReplay
 from gateway.cluster.consensus.splitmix import SplitMix64
 from gateway.cluster.consensus.strategy import Kind, Members, NodeId, Record
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.membership.state_loss import StateLostError
 from gateway.cluster.server.byzantine_member import as_byzantine_strategy
 from gateway.cluster.server.log import GroupId, Loss, MemberLog, RecoveredRecord
 from gateway.cluster.server.member import Member, store_from
 from gateway.cluster.server.member_io import MemberIO, SnapshotPolicy
 from gateway.cluster.server.snapshots import Snapshots, read_header
-from gateway.cluster.state.store import Store
 from gateway.core.errors import InvariantError, StorageError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.log import random_salt

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.state.item_map import ItemMap
+from gateway.cluster.keyvalue.item_map import ItemMap
 from gateway.cluster.storage.engine import Compacted, Engine, Update
 from gateway.cluster.storage.entries import DETAILS, Details
 from gateway.cluster.storage.errors import Failure

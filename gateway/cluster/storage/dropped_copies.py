@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection
 from contextlib import aclosing, suppress
 from typing import Final
 
-from gateway.cluster.state.evicted_copies import COPIES, PREFIXES, PREFIXES_END, WANTED, evicted_prefixes
+from gateway.cluster.keyvalue.evicted_copies import COPIES, PREFIXES, PREFIXES_END, WANTED, evicted_prefixes
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer, Update
 from gateway.cluster.storage.paused_copies import PausedCopies

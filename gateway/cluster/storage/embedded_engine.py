@@ -11,9 +11,9 @@ from gateway.aio.control_socket import socket_address
 from gateway.aio.transport.pump import Pump
 from gateway.cluster.client import ClusterClient, Gather
 from gateway.cluster.consensus.strategy import NodeId
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.remote.link import Link, handshake
-from gateway.cluster.state.queries import RESULT_KEYS_MAX
 from gateway.cluster.storage.engine import (
     LeaseNotFoundError,
     NoAnswer,
@@ -32,7 +32,7 @@ from gateway.core.errors import GatewayError
 TIMEOUT_S: Final = 10.0  # long enough for a leader change, with a margin
 BATCH_DELAY_S: Final = 0.02  # maximum time that a write waits to be batched with others
 _NOTHING: Final = Transaction((), ())
-_LEASE_GONE: Final = "there is no lease"  # error texts of `gateway.cluster.state.store`
+_LEASE_GONE: Final = "there is no lease"  # error texts of `gateway.cluster.keyvalue.store`
 _SESSION_GONE: Final = "the session is not known"
 _NEEDS_CHANGED: Final = "a key that this needs has changed"
 

@@ -9,7 +9,7 @@ from typing import Protocol, runtime_checkable
 import msgspec
 
 from gateway.cluster.client import Compacted, Gather, NoAnswer, RangeResult
-from gateway.cluster.state.queries import RESULT_KEYS_MAX
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.commands import Operation, Outcome
 from gateway.cluster.wire.watch import Update
 from gateway.core.abilities import implements

@@ -6,8 +6,8 @@ import asyncio
 import logging
 from typing import Final
 
-from gateway.cluster.state.guards import GUARDS, GUARDS_END
-from gateway.cluster.state.write_requests import COMMANDS
+from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
+from gateway.cluster.keyvalue.write_requests import COMMANDS
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.wire.changes import end_of

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from typing import Final
 
+from gateway.cluster.keyvalue.evicted_copies import PREFIXES, PREFIXES_END
 from gateway.cluster.rule_guards import RuleGuards
-from gateway.cluster.state.evicted_copies import PREFIXES, PREFIXES_END
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, NoAnswer
 from gateway.cluster.wire.commands import Delete, Put

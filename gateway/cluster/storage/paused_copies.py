@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final
 
-from gateway.cluster.state.paused_rules import PausedKeys
+from gateway.cluster.keyvalue.paused_rules import PausedKeys
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.generated.entry_pb2 import Entry

@@ -165,7 +165,7 @@ what changed goes to other sites:
   older versions of objects at other sites: {status: todo, why: "only the newest version is sent"}
 
 large stores:
-  keys are packed, and snapshots keep their format: {status: done, proof: [tests/cluster/state/test_item_map.py, tests/simulation/test_store_order.py]}
+  keys are packed, and snapshots keep their format: {status: done, proof: [tests/cluster/keyvalue/test_item_map.py, tests/simulation/test_store_order.py]}
   the index tracks bulk writes without rereading the store: {status: done, proof: [tests/cluster/storage/search/test_index_bulk.py]}
   no long event loop pause with a million keys: {status: todo, why: "a range deletion, computing the checksum of a received snapshot, and loading a NATS snapshot each run without yielding"}
   a million keys that are shared between sites, or with PBFT: {status: todo, why: "their tables hold Python objects for each key; the sizes in the manual are estimates"}

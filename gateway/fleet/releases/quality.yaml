@@ -23,7 +23,7 @@ launcher:
 
 formats:
   a release on probation writes the log format of the last good release: {status: done, proof: [tests/fleet/releases/test_formats.py]}
-  a release on probation logs only operations that the last good release supports: {status: done, proof: [tests/cluster/state/test_rejections.py::test_release_on_probation_logs_nothing_that_the_previous_one_cannot_read]}
+  a release on probation logs only operations that the last good release supports: {status: done, proof: [tests/cluster/keyvalue/test_rejections.py::test_release_on_probation_logs_nothing_that_the_previous_one_cannot_read]}
   members on two different releases accept each other: {status: done, proof: [tests/fleet/releases/test_formats.py::test_members_accept_each_other_if_they_share_a_protocol_version]}
   newer operations wait until all members support them: {status: todo, why: "a member checks only its own last good release; once its update is confirmed, it may log operations that a member without the update interprets differently"}
   members without the format table alongside newer members: {status: todo, why: "they ignore the conditions of a transaction, so update all members before programs use the storage platform"}

@@ -12,9 +12,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from gateway.cluster.cache.store import StoreUnreachableError
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.rejections import WriteDeniedError
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.rejections import WriteDeniedError
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.wire.commands import Delete
 from tests.cluster.cache.simulated_line import Line, SimulatedMember, within
 from tests.support.virtual_time import now_ns, run

@@ -13,9 +13,9 @@ from gateway.cluster.cache.file import CacheFile
 from gateway.cluster.cache.store import CachedStore, Settings
 from gateway.cluster.cache_requests import CacheRequests
 from gateway.cluster.clients import execute
+from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.keyvalue.watchers import IDLE_TIMEOUT_NS, Watchers
 from gateway.cluster.remote.link import Link, handshake
-from gateway.cluster.state.store import Store
-from gateway.cluster.state.watchers import IDLE_TIMEOUT_NS, Watchers
 from gateway.cluster.wire.commands import Put, Request
 from gateway.cluster.wire.sessions import Receiver
 from tests.aio.memory import LoopClock, Wire

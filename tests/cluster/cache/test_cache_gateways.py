@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cluster.cli.group import cluster
-from gateway.cluster.state.guards import guard_key
+from gateway.cluster.keyvalue.guards import guard_key
 from gateway.cluster.wire.commands import Delete, Put
 from tests.cluster.member_rig import TcpProxy, cache_gateway
 from tests.cluster.members import Members

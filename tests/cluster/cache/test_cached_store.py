@@ -8,7 +8,7 @@ import pytest
 from gateway.cluster.cache import store as store_module
 from gateway.cluster.cache.file import CachedValue, CacheFile, SyncedRevision
 from gateway.cluster.cache.store import StoreUnreachableError
-from gateway.cluster.state import watchers
+from gateway.cluster.keyvalue import watchers
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.probation import Probation
 from tests.cluster.cache.cache_rig import Site, until, value_of
@@ -107,7 +107,7 @@ def test_offline_changes_are_delivered_in_order_after_a_restart(site):
 
 
 def test_copies_are_refetched_after_a_long_disconnect(site, monkeypatch):
-    monkeypatch.setattr("gateway.cluster.state.store.CHANGES_MAX", 3)
+    monkeypatch.setattr("gateway.cluster.keyvalue.store.CHANGES_MAX", 3)
 
     async def go():
         async with site.connect() as client:
@@ -125,7 +125,7 @@ def test_copies_are_refetched_after_a_long_disconnect(site, monkeypatch):
 
 
 def test_restart_soon_after_a_long_disconnect_serves_no_stale_copy(site, monkeypatch):
-    monkeypatch.setattr("gateway.cluster.state.store.CHANGES_MAX", 3)
+    monkeypatch.setattr("gateway.cluster.keyvalue.store.CHANGES_MAX", 3)
 
     async def go():
         async with site.connect() as client:

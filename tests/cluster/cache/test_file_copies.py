@@ -16,8 +16,8 @@ from gateway.cluster.cache.file_copies import FileCopies
 from gateway.cluster.files import file_exchange
 from gateway.cluster.files.contents import Contents
 from gateway.cluster.files.file_exchange import FileExchange
+from gateway.cluster.keyvalue import watchers
 from gateway.cluster.remote.link import NoAnswer
-from gateway.cluster.state import watchers
 from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem

@@ -16,8 +16,8 @@ from gateway.cluster.cache.store import StoreUnreachableError
 from gateway.cluster.cli import watch as watch_command
 from gateway.cluster.files.contents import Contents
 from gateway.cluster.files.file_exchange import FileExchange
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.subscriptions import Subscription, Subscriptions
 from gateway.cluster.wire.caching import Fingerprint, Sync
 from gateway.cluster.wire.commands import Close, Delete, Open, Outcome

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from gateway.cluster.incoming import client_name_of
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.remote.lease import Lease
 from gateway.cluster.remote.link import NoAnswer
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import Operation, Outcome, Put, Renew, Request, Revoke
 from gateway.core.errors import GatewayError
 from tests.aio.memory import LoopClock

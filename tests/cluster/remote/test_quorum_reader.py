@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.cluster.keyring import sender_id
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.remote.quorum_reader import QuorumReader
 from gateway.cluster.remote.vouching import authenticate_reply, is_authentic_reply
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.changes import Change, Follow
 from gateway.cluster.wire.commands import Outcome, Transaction
 from gateway.cluster.wire.frames import Reply, Vouch

@@ -12,13 +12,13 @@ from gateway.cluster.algorithms.pbft import PbftAlgorithm
 from gateway.cluster.consensus.pbft import messages as pbft
 from gateway.cluster.consensus.pbft.settings import Settings
 from gateway.cluster.consensus.strategy import Kind, Members, NodeId, Record, Replied
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.server import byzantine_member as doubts_module
 from gateway.cluster.server.byzantine_member import REPLY_TIMEOUT_NS, ByzantineMember, CommandResult, replay
 from gateway.cluster.server.log import GroupId
 from gateway.cluster.server.member_io import MemberIO
 from gateway.cluster.server.node import GroupSpec, Node
 from gateway.cluster.server.parts import GotPart
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import (
     Delete,
     Grant,

@@ -10,8 +10,8 @@ import pytest
 
 from gateway.cluster.embedded.from_disk import save_from_disk
 from gateway.cluster.embedded.member_record import MemberRecord
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.server.snapshots import decode_snapshot
-from gateway.cluster.state.store import Store
 from gateway.core.errors import GatewayError
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import groupby
 
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Operation, Request, operation_error
 from gateway.cluster.wire.watch import Update

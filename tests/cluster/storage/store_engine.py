@@ -7,8 +7,8 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
 
 from gateway.cluster.client import RangeResult
-from gateway.cluster.state.queries import RESULT_KEYS_MAX, look_up, read_changes
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up, read_changes
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.embedded_engine import error_from_text
 from gateway.cluster.storage.engine import Gather, NoAnswer, WriteIdentity
 from gateway.cluster.wire.changes import Change, Follow

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.error_pb2 import REASON_COMPACTED
 from gateway.cluster.wire.commands import Put

@@ -31,7 +31,7 @@ async def following(engine: StoreEngine) -> AsyncIterator[StoreCopy]:
 
 
 def test_copy_matches_the_store_despite_writes_while_loading(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gateway.cluster.state.queries.RESULT_KEYS_MAX", 7)  # many pages
+    monkeypatch.setattr("gateway.cluster.keyvalue.queries.RESULT_KEYS_MAX", 7)  # many pages
 
     async def run() -> None:
         engine, chance = StoreEngine(), random.Random(5)
@@ -107,7 +107,7 @@ def test_stalled_subscriber_gets_a_compacted_error(monkeypatch: pytest.MonkeyPat
 def test_watch_resumes_after_a_restart_within_retained_history(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("gateway.cluster.state.store.CHANGES_MAX", 4)
+    monkeypatch.setattr("gateway.cluster.keyvalue.store.CHANGES_MAX", 4)
 
     async def run() -> None:
         engine = StoreEngine()

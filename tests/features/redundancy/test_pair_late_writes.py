@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from gateway.cluster.embedded.service import EmbeddedMember
+from gateway.cluster.keyvalue.reserved_keys import RESERVED_ERROR
 from gateway.cluster.service import CLIENTS_GROUP
-from gateway.cluster.state.reserved_keys import RESERVED_ERROR
 from gateway.cluster.wire.commands import Grant, Put, Revoke
 from gateway.features.redundancy.commands import receipts
 from gateway.pipeline.bridges.bridges import Bridges
@@ -174,5 +174,31 @@ def test_a_lagging_member_does_not_revoke_a_reserved_lease_for_a_client(tmp_path
             await rig.until(lambda: results)
             assert store.get(b"test") is not None
             assert results[0].error == RESERVED_ERROR
+
+    run(main())
+
+
+@pytest.mark.parametrize("is_active", [False, True])
+def test_an_old_copy_that_arrives_long_after_a_reconnection_is_not_executed(tmp_path, is_active):
+    async def main():
+        async with CommandRig(tmp_path, command_site(publish=[])) as rig:
+            await asyncio.sleep(4)
+            rig.cut(2, BROKER)
+            assert await rig.outcome(1) == "sent"
+            for stream in list(rig.network.streams):
+                if (stream.host, stream.peer.host) == (2, BROKER):
+                    stream.reset()
+                    stream.peer.reset()
+            rig.heal()
+            await asyncio.sleep(35)
+            await rig[1].kill()
+            if is_active:
+                await rig.until_active(2)
+            rig.send(1)
+            await rig.until_active(2)
+            await asyncio.sleep(2)
+            assert rig.written() == [(1, 1)]
+            assert "an identical message" in str(rig.service(2).health().warnings)
+            assert await rig.outcome(1) == "sent"
 
     run(main())

@@ -9,9 +9,9 @@ import pytest
 
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.embedded.shared_store import StoreUnavailableError
+from gateway.cluster.keyvalue.reserved_keys import RESERVED, changes_reserved_keys
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.state.reserved_keys import RESERVED, changes_reserved_keys
-from gateway.cluster.state.store import Store
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Renew, Request, Revoke, Transaction
 from gateway.core.errors import GatewayError
 from gateway.features.redundancy.partner import (

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from gateway.api.management import wire as management
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.sites.changes.messages import Changed, decode_units, encode_units
 from gateway.cluster.storage.sites.wire import frames as site_frames
 from gateway.cluster.storage.sites.wire import line_session

@@ -11,8 +11,8 @@ from typing import Final
 import grpc
 
 from gateway.api.management.wire import EtcdSettings
-from gateway.cluster.state.guards import GUARDS, GUARDS_END
-from gateway.cluster.state.queries import RESULT_KEYS_MAX
+from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
 from gateway.cluster.storage.engine import (
     Gather,
     LeaseNotFoundError,

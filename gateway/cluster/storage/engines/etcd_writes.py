@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.state.guards import GUARDS, GUARDS_END, Guards, locked_message
+from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END, Guards, locked_message
 from gateway.cluster.storage.engine import PreconditionChangedError, SessionEndedError, WriteIdentity
 from gateway.cluster.storage.generated import etcd_pb2 as m
 from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Transaction

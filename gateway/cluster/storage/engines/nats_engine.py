@@ -13,8 +13,8 @@ from typing import Final
 
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.api.management.wire import NatsSettings
-from gateway.cluster.state.leases import Leases
-from gateway.cluster.state.queries import RESULT_KEYS_MAX, look_up, read_changes
+from gateway.cluster.keyvalue.leases import Leases
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up, read_changes
 from gateway.cluster.storage.embedded_engine import error_from_text
 from gateway.cluster.storage.engine import Compacted, Gather, NoAnswer, RangeResult, Update, WriteIdentity
 from gateway.cluster.storage.engines.nats_link import TIMEOUT_S, NatsLink, build_tls_context

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.tasks.waiting import wait_at_most
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.engines.nats_log import Entry, JetStream, LogGapError
 from gateway.cluster.storage.engines.nats_snapshots import Snapshot, SnapshotList, Snapshots

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final, Protocol
 
+from gateway.cluster.keyvalue.rejections import WriteDeniedError
 from gateway.cluster.rule_guards import RuleGuards
-from gateway.cluster.state.rejections import WriteDeniedError
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.entries import CHUNK_BYTES, Details, Manifest

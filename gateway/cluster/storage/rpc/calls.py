@@ -13,7 +13,7 @@ import grpc
 from google.protobuf.descriptor import Descriptor, MethodDescriptor, ServiceDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
-from gateway.cluster.state.rejections import InvalidWriteError, WriteDeniedError
+from gateway.cluster.keyvalue.rejections import InvalidWriteError, WriteDeniedError
 from gateway.cluster.storage.engine import NoAnswer, SessionEndedError
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from gateway.cluster.state.guards import guard_of_prefix
+from gateway.cluster.keyvalue.guards import guard_of_prefix
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.sites.ports import AGENT

@@ -13,9 +13,9 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from gateway.cluster.keyvalue.paused_rules import PAUSED, PausedRules
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.paused_rules import PAUSED, PausedRules
 from gateway.cluster.storage.paused_copies import FETCH_TIMEOUT_S, PausedCopies
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.changes.stream import ChangeStream

@@ -12,10 +12,10 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.rejections import KEPT
 from gateway.cluster.replication.compliance import Compliance, ComplianceRule, Entry, Violation
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.rejections import KEPT
 from gateway.cluster.storage.copy import LAST
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.entries import DETAILS, Details, versions_prefix

@@ -6,10 +6,10 @@ import logging
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from gateway.cluster.keyvalue.evicted_copies import NEEDLESS, PREFIXES, PREFIXES_END, evicted_prefixes
 from gateway.cluster.replication.adaptive import UNUSED_HOURS, count_unused
 from gateway.cluster.replication.decision import Verdict
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.evicted_copies import NEEDLESS, PREFIXES, PREFIXES_END, evicted_prefixes
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from gateway.cluster.state.guards import guard_key, guard_of_prefix
+from gateway.cluster.keyvalue.guards import guard_key, guard_of_prefix
 from gateway.cluster.storage.copy import FIRST, LAST
 from gateway.cluster.storage.engine import LeaseNotFoundError, SessionEndedError, WriteIdentity
 from gateway.cluster.storage.engines.etcd_engine import EtcdEngine

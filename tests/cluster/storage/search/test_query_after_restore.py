@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.search.index import EntryIndex
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.index_rig import count, following

@@ -11,11 +11,11 @@ import random
 from functools import cache, partial
 from unittest import mock
 
+from gateway.cluster.keyvalue.evicted_copies import NEEDLESS, WANTED
+from gateway.cluster.keyvalue.guards import guard_of_prefix
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.origin_markers import WriterOrigin
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.evicted_copies import NEEDLESS, WANTED
-from gateway.cluster.state.guards import guard_of_prefix
-from gateway.cluster.state.store import Store
 from gateway.cluster.storage.sites.changes import retirement
 from gateway.cluster.storage.sites.changes.changes import Changes
 from gateway.cluster.storage.sites.ports import Sending

@@ -15,9 +15,9 @@ from types import SimpleNamespace
 from typing import Any, Final
 from unittest import mock
 
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.settings.sites import SitesSection
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.store import Store
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine

@@ -8,8 +8,8 @@ from tempfile import TemporaryDirectory
 from gateway.cluster.consensus.strategy import Members, Snapshot
 from gateway.cluster.embedded.initialise import _restore
 from gateway.cluster.embedded.settings import GROUP
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.server.snapshots import Snapshots, decode_snapshot, encode_snapshot
-from gateway.cluster.state.store import Store
 from tests.disk.faulty import FaultyFileSystem
 
 

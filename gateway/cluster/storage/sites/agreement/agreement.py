@@ -9,11 +9,11 @@ import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
+from gateway.cluster.keyvalue.evicted_copies import EVICTED, PREFIXES, PREFIXES_END
+from gateway.cluster.keyvalue.guards import guard_of_prefix
+from gateway.cluster.keyvalue.write_requests import COMMANDS, WriteRequest
 from gateway.cluster.rule_guards import RuleGuards, prefix_of
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.evicted_copies import EVICTED, PREFIXES, PREFIXES_END
-from gateway.cluster.state.guards import guard_of_prefix
-from gateway.cluster.state.write_requests import COMMANDS, WriteRequest
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.classification import ClassifierPorts, WriteClassifier
 from gateway.cluster.storage.sites.agreement.coordinator import Coordinator

@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from gateway.cluster.keyvalue.rejections import InvalidWriteError
 from gateway.cluster.replication.classifier import SEARCHED_BYTES_MAX, PatternClassifier
 from gateway.cluster.settings.send_config import SendByClass
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.rejections import InvalidWriteError
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, Details, ValueClass
 from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES

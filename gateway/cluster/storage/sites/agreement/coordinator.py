@@ -13,9 +13,9 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.rejections import InvalidWriteError, WriteDeniedError
-from gateway.cluster.state.write_requests import (
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.rejections import InvalidWriteError, WriteDeniedError
+from gateway.cluster.keyvalue.write_requests import (
     WRITE_REQUESTS,
     WriteRequest,
     WriteResponse,

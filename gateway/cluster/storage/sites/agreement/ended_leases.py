@@ -15,12 +15,12 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.cluster.keyvalue.evicted_copies import PREFIXES, PREFIXES_END
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.leases import ENDING, ending_key, request_detach
+from gateway.cluster.keyvalue.rejections import KEPT
+from gateway.cluster.keyvalue.write_requests import is_for_agent
 from gateway.cluster.rule_guards import LEADS
-from gateway.cluster.state.evicted_copies import PREFIXES, PREFIXES_END
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.leases import ENDING, ending_key, request_detach
-from gateway.cluster.state.rejections import KEPT
-from gateway.cluster.state.write_requests import is_for_agent
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer
 from gateway.cluster.storage.entries import DETAILS

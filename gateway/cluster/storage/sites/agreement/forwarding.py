@@ -15,9 +15,8 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.rejections import InvalidWriteError, WriteDeniedError, build_error
-from gateway.cluster.state.write_requests import (
+from gateway.cluster.keyvalue.rejections import InvalidWriteError, WriteDeniedError, build_error
+from gateway.cluster.keyvalue.write_requests import (
     FORWARDED,
     WRITE_REQUESTS,
     ForwardedWrite,
@@ -27,6 +26,7 @@ from gateway.cluster.state.write_requests import (
     response_operations,
     submit_transaction,
 )
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, LOCKS
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError

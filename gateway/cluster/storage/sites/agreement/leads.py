@@ -10,6 +10,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from gateway.cluster.keyvalue.guards import guard_of_prefix
+from gateway.cluster.keyvalue.write_requests import AGENT_WRITES
 from gateway.cluster.rule_guards import (
     COMPARING,
     LEADS,
@@ -20,8 +22,6 @@ from gateway.cluster.rule_guards import (
     read_leader,
 )
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.guards import guard_of_prefix
-from gateway.cluster.state.write_requests import AGENT_WRITES
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.leadership_peers import Peer, Peers
 from gateway.cluster.storage.sites.agreement.leadership_records import (

@@ -14,8 +14,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.rejections import KEPT
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.rejections import KEPT
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.entries import DETAILS

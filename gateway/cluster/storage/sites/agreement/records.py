@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.state.guards import guard_key
+from gateway.cluster.keyvalue.guards import guard_key
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import DETAILS, INTERNAL_PREFIX
 from gateway.cluster.storage.sites.changes.records import Content, Version

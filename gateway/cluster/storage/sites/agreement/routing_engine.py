@@ -12,11 +12,9 @@ from contextlib import suppress
 from typing import Final
 
 from gateway.aio.clock import SystemClock
-from gateway.cluster.rule_guards import ReadKey, RuleGuards
-from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.queries import RESULT_KEYS_MAX
-from gateway.cluster.state.rejections import RejectionKind, WriteDeniedError, build_error, classify_error
-from gateway.cluster.state.write_requests import (
+from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX
+from gateway.cluster.keyvalue.rejections import RejectionKind, WriteDeniedError, build_error, classify_error
+from gateway.cluster.keyvalue.write_requests import (
     RESPONSE_TIMEOUT_S,
     WRITE_REQUESTS,
     WRITE_RESPONSES,
@@ -27,6 +25,8 @@ from gateway.cluster.state.write_requests import (
     resume_transaction,
     submit_transaction,
 )
+from gateway.cluster.rule_guards import ReadKey, RuleGuards
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import (

@@ -7,14 +7,14 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final
 
-from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.rejections import WriteDeniedError
-from gateway.cluster.state.write_requests import (
+from gateway.cluster.keyvalue.rejections import WriteDeniedError
+from gateway.cluster.keyvalue.write_requests import (
     WRITE_REQUESTS,
     WriteRequest,
     WriteResponse,
     response_operations,
 )
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.agreement.records import Changes, changed_keys, content_of, format_key

@@ -6,10 +6,10 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.state.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
-from gateway.cluster.state.guards import guard_key, locked_message
-from gateway.cluster.state.rejections import KEPT, InvalidWriteError, WriteDeniedError
-from gateway.cluster.state.write_requests import WRITE_REQUESTS, WriteResponse
+from gateway.cluster.keyvalue.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
+from gateway.cluster.keyvalue.guards import guard_key, locked_message
+from gateway.cluster.keyvalue.rejections import KEPT, InvalidWriteError, WriteDeniedError
+from gateway.cluster.keyvalue.write_requests import WRITE_REQUESTS, WriteResponse
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import DETAILS, INTERNAL_PREFIX, VERSIONS, Details
 from gateway.cluster.storage.sites.agreement.records import (

@@ -8,7 +8,7 @@ from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
 
-from gateway.cluster.state.write_requests import (
+from gateway.cluster.keyvalue.write_requests import (
     WRITE_REQUESTS,
     WRITE_RESPONSES,
     WriteRequest,

@@ -2,7 +2,7 @@
 
 The keys and their records are removed in one transaction, so no other site sees a deletion. They are removed
 only after each site in `always_at` has confirmed that it has them all. See
-`gateway.cluster.state.evicted_copies` for the readers' side.
+`gateway.cluster.keyvalue.evicted_copies` for the readers' side.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.state.evicted_copies import (
+from gateway.cluster.keyvalue.evicted_copies import (
     COPIES,
     EVICTED,
     NEEDLESS,
@@ -24,7 +24,7 @@ from gateway.cluster.state.evicted_copies import (
     WANTED,
     evicted_prefixes,
 )
-from gateway.cluster.state.guards import guard_of_prefix
+from gateway.cluster.keyvalue.guards import guard_of_prefix
 from gateway.cluster.storage.copy import LAST
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.entries import DETAILS, LOCKS, versions_prefix

@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.rejections import KEPT
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.rejections import KEPT
 from gateway.cluster.storage import conflicting_values
 from gateway.cluster.storage.sites.changes.arbiter import Arrival, Merged, PostponedError
 from gateway.cluster.storage.sites.changes.chunks import locked_until_ms

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.state.evicted_copies import COPIES
+from gateway.cluster.keyvalue.evicted_copies import COPIES
 from gateway.cluster.storage.engine import Compacted, NoAnswer
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError

@@ -13,8 +13,8 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.keyvalue.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import Details
 from gateway.cluster.storage.sites.changes.stream import ChangeStream

@@ -7,10 +7,10 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
 from gateway.cluster.embedded.agent_writes import AgentWrite
+from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.keyvalue.watchers import Watchers
 from gateway.cluster.server.requests import Rejection
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.store import Store
-from gateway.cluster.state.watchers import Watchers
 from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.core.errors import GatewayError

@@ -12,9 +12,9 @@ import asyncio
 import random
 from collections.abc import Callable, Sequence
 
+from gateway.cluster.keyvalue.guards import guard_key
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.guards import guard_key
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.sites.agreement.records import (

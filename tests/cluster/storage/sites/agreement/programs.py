@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.store import Store
 from gateway.cluster.storage.entries import DETAILS, Details
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine, programs_engine
 from gateway.cluster.storage.sites.retention import Retention

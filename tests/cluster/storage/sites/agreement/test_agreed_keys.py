@@ -8,8 +8,8 @@ from contextlib import aclosing
 import msgspec
 import pytest
 
-from gateway.cluster.state.rejections import WriteDeniedError
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.rejections import WriteDeniedError
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.sites.agreement.messages import DecideWrite, Prepare
 from gateway.cluster.storage.sites.agreement.records import PROMISES, content_of
 from gateway.cluster.storage.sites.changes.records import RECORDS, Record

@@ -8,8 +8,8 @@ from contextlib import aclosing
 import msgspec
 import pytest
 
+from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.guards import GUARDS, GUARDS_END
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, Details, Manifest
 from gateway.cluster.storage.leftover_guards import AGENT, remove_guards

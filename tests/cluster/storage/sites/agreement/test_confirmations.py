@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from gateway.cluster.state.rejections import WriteDeniedError
+from gateway.cluster.keyvalue.rejections import WriteDeniedError
 from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError

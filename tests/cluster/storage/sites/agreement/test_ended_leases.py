@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from gateway.cluster.state.leases import ENDING, Leases, request_detach
+from gateway.cluster.keyvalue.leases import ENDING, Leases, request_detach
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.sites.agreement.ended_leases import DETACHED, KEYS_AT_ONCE

@@ -7,8 +7,8 @@ import asyncio
 import msgspec
 import pytest
 
+from gateway.cluster.keyvalue.write_requests import COMMANDS
 from gateway.cluster.settings.sites import RTO_S_MIN, SiteRule
-from gateway.cluster.state.write_requests import COMMANDS
 from gateway.cluster.storage.sites.agreement.leads import Leads
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.storage.sites.agreement.witness import LEASE_S, Witness

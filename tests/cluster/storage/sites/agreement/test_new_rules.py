@@ -13,9 +13,9 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.cluster.embedded.initialise import initialise_member
 from gateway.cluster.embedded.service import EmbeddedMember
+from gateway.cluster.keyvalue.guards import guard_of_prefix
 from gateway.cluster.rule_guards import LEADS, RuleGuards, RuleLeader
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.state.guards import guard_of_prefix
 from gateway.cluster.storage import new_rules
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer

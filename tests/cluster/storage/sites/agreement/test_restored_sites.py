@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from gateway.cluster.state.write_requests import FORWARDED, WRITE_REQUESTS, decode_write
+from gateway.cluster.keyvalue.write_requests import FORWARDED, WRITE_REQUESTS, decode_write
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agreement.records import (
     BEGUN,

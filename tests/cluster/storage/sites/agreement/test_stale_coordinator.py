@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.sites.agreement.records import BEGUN
 from gateway.cluster.storage.sites.changes.messages import Changed, Greet
 from gateway.cluster.storage.sites.ports import SiteUnreachableError

@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.rejections import InvalidWriteError, WriteDeniedError
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.rejections import InvalidWriteError, WriteDeniedError
 from gateway.cluster.storage.engine import WriteIdentity
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Revoke, Transaction

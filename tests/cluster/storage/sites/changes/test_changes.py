@@ -9,7 +9,7 @@ import json
 import msgspec
 import pytest
 
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.entries import DETAILS, LOCKS, Details, Manifest, object_line
 from gateway.cluster.storage.sites.ports import Sending, SiteUnreachableError
 from gateway.cluster.wire.commands import Delete, Put, Transaction

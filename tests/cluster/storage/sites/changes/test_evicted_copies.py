@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from gateway.cluster.keyvalue.evicted_copies import NEEDLESS, WANTED
 from gateway.cluster.replication import adaptive
-from gateway.cluster.state.evicted_copies import NEEDLESS, WANTED
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, Details, Manifest, object_line, version_key

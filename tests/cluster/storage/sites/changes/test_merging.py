@@ -8,7 +8,7 @@ from asyncio import sleep
 import msgspec
 import pytest
 
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.entries import DETAILS, Details
 from gateway.cluster.storage.sites.changes.records import Content
 from gateway.cluster.wire.commands import Delete, Grant, Put, Revoke

@@ -6,8 +6,8 @@ from asyncio import sleep
 
 import pytest
 
-from gateway.cluster.state.guards import guard_key
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.guards import guard_key
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.sites.changes.messages import ApplyResult, Changed, Greet
 from gateway.cluster.storage.sites.ports import SiteUnreachableError
 from gateway.cluster.wire.commands import Delete, Put

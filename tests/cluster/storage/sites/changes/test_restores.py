@@ -8,7 +8,7 @@ from asyncio import sleep
 
 import pytest
 
-from gateway.cluster.state.store import Store
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.conflicting_values import conflicting_chunks
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer

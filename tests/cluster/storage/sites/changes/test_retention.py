@@ -8,8 +8,8 @@ from contextlib import suppress
 import msgspec
 import pytest
 
+from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
 from gateway.cluster.replication.compliance import Compliance
-from gateway.cluster.state.guards import GUARDS, GUARDS_END
 from gateway.cluster.storage.sites import policies
 from gateway.cluster.storage.sites.changes.rules import KeyRule, KeyRules
 from gateway.cluster.wire.commands import Delete, Put

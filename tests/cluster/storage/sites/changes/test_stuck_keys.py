@@ -9,7 +9,7 @@ from asyncio import sleep
 
 import pytest
 
-from gateway.cluster.state.guards import guard_key
+from gateway.cluster.keyvalue.guards import guard_key
 from gateway.cluster.wire.commands import KEY_BYTES_MAX, VALUE_BYTES_MAX, Delete, Put
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.plant import user_keys

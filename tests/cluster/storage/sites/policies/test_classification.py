@@ -11,9 +11,9 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from gateway.cluster.keyvalue.rejections import InvalidWriteError
 from gateway.cluster.replication.classifier import SEARCHED_BYTES_MAX, PatternClassifier
 from gateway.cluster.settings.send_config import ClassPattern
-from gateway.cluster.state.rejections import InvalidWriteError
 from gateway.cluster.storage.entries import DETAILS, Details, Manifest, object_line
 from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
 from gateway.cluster.storage.sites.parts import AgentPorts, build_parts

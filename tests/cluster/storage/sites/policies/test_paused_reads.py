@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from gateway.cluster.state.paused_rules import PAUSED
+from gateway.cluster.keyvalue.paused_rules import PAUSED
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.errors import Failure

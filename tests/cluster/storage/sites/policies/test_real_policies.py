@@ -12,8 +12,8 @@ import grpc
 import paho.mqtt.client as mqtt
 import pytest
 
-from gateway.cluster.state.evicted_copies import NEEDLESS
-from gateway.cluster.state.paused_rules import PAUSED
+from gateway.cluster.keyvalue.evicted_copies import NEEDLESS
+from gateway.cluster.keyvalue.paused_rules import PAUSED
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from gateway.cluster.storage.generated.object_service_pb2 import DownloadRequest
 from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub

@@ -1,0 +1,4 @@
+"""The replicated key-value store.
+
+Start with `store`.
+"""

@@ -1,0 +1,41 @@
+"""The keys that only the gateways themselves may change, and no client of the store."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Delete, Operation, Put, Renew, Revoke, Transaction
+
+RESERVED: Final = b"\x00gateways/"
+RESERVED_ERROR: Final = "the state that the gateways share is reserved: a client cannot change it"
+_END: Final = end_of(RESERVED)
+
+
+def changes_reserved_keys(operation: Operation, store: Store) -> bool:
+    """Return whether an operation affects a reserved key, or the lease of one."""
+    if isinstance(operation, Put):
+        return operation.key.startswith(RESERVED) or _is_reserved_lease(operation.lease, store)
+    if isinstance(operation, Delete):
+        spans_prefix = operation.key < RESERVED < operation.end
+        return operation.key.startswith(RESERVED) or (
+            spans_prefix and bool(store.range(RESERVED, _END, limit=1))
+        )
+    if isinstance(operation, Transaction):
+        return any(changes_reserved_keys(step, store) for step in (*operation.then, *operation.otherwise))
+    return isinstance(operation, Renew | Revoke) and _is_reserved_lease(operation.lease, store)
+
+
+def needs_current_copy(operation: Operation, store: Store) -> bool:
+    """Return whether an operation revokes a lease that a later state of the store may show as reserved."""
+    if not isinstance(operation, Revoke):
+        return False
+    if (lease := store.leases().get(operation.lease)) is None:
+        return operation.lease > store.revision
+    return not lease.keys and bool(store.range(RESERVED, _END, limit=1))
+
+
+def _is_reserved_lease(number: int, store: Store) -> bool:
+    lease = store.leases().get(number)
+    return lease is not None and next(iter(lease.keys), b"").startswith(RESERVED)
