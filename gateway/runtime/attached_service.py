@@ -26,8 +26,8 @@ from gateway.core.health.metrics import Family, check_family
 from gateway.core.ports import CommandListener
 from gateway.core.service import HEALTHY, HoldsDeviceConnections, Part, Service, ServiceHealth
 from gateway.disk.format_marks import check_part
-from gateway.pipeline.flow.hub import Subscriber
 from gateway.pipeline.flow.service import FlowService, Subscription
+from gateway.pipeline.flow.stream import Subscriber
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.status.levels import queue_metric_families
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Sequence
 from functools import cache
 from typing import Any, ClassVar, Final, Literal
 
 import msgspec
 
+from gateway.config.editing.assignment import assign, entries_along, is_null, mark_changed
 from gateway.config.editing.device_operations import DeviceOperations
 from gateway.config.editing.document import (
     Collection,
@@ -16,9 +16,7 @@ from gateway.config.editing.document import (
     EditError,
     Entry,
     Leaf,
-    Node,
     Path,
-    is_same,
     node_of,
     value_of,
 )
@@ -28,7 +26,7 @@ from gateway.config.editing.pinning import has_address_patterns, keep_addresses
 from gateway.config.editing.references import NameChanges, update_references
 from gateway.config.editing.rule_uids import RuleIdentities
 from gateway.config.editing.short_forms import merged, override_for, replacement, updated, with_value
-from gateway.config.editing.style import WITH_TAGS, format_inline, format_scalar, is_tags
+from gateway.config.editing.style import WITH_TAGS, format_inline, is_tags
 from gateway.config.editing.uids import Saved, keep_identities
 from gateway.config.editing.values import FormValues, version_of
 from gateway.config.editing.workspace import Workspace
@@ -128,7 +126,7 @@ class _Editor:
         is_new_rule = operation.op == "add" and len(path) == 1 and path[0] in workspace.listed
         name, local = (workspace.file_for_new(path[0]), path) if is_new_rule else workspace.locate(path)
         document = workspace.document(name)
-        chain = _existing(document.root, local)
+        chain = entries_along(document.root, local)
         entry = chain[-1] if len(chain) == len(local) else None
         try:
             self._check(operation, document, chain, entry)
@@ -208,7 +206,7 @@ class _Editor:
         if is_inherited and operation.override:  # null removes a template's tag
             self._set(document, path, chain, entry, None)
         elif entry is not None:
-            parent = _mark_changed(document.root, chain[:-1])
+            parent = mark_changed(document.root, chain[:-1])
             parent.remove(entry)
             parent.is_null_if_empty = is_tags(path[:-1]) or (
                 len(path) == _ENTRY_DEPTH and (path[0] in HOST_NAMED or path[0] in self._workspace.listed)
@@ -224,7 +222,7 @@ class _Editor:
         path, name = operation.path, operation.value
         if entry is None:
             raise EditError(f"{_label(path)} does not exist")
-        parent = _mark_changed(document.root, chain[:-1])
+        parent = mark_changed(document.root, chain[:-1])
         if not parent.is_mapping or len(path) == 1:
             raise EditError(f"{_label(path)} has no name that could be changed")
         if not isinstance(name, str) or not name:
@@ -233,7 +231,7 @@ class _Editor:
         if new_path[-1] != entry.key:
             file, local = self._workspace.locate(new_path)
             is_tag = len(path) == _TAG_DEPTH and is_tags(path[:3])
-            if len(_existing(self._workspace.document(file).root, local)) == len(local) or (
+            if len(entries_along(self._workspace.document(file).root, local)) == len(local) or (
                 is_tag and inherited_tag(self._workspace, _template_of(chain), name)
             ):
                 raise EditError(f"{_label(new_path)} already exists: choose another name", path=new_path)
@@ -258,15 +256,15 @@ class _Editor:
         path, node = operation.path, None if entry is None else entry.value
         is_list = isinstance(node, Collection) and not node.is_mapping
         if not is_list and not self._is_list(path):
-            if entry is not None and not _is_null(entry.value):
+            if entry is not None and not is_null(entry.value):
                 raise EditError(f"{_label(path)} already exists: choose another name")
-            self._set(document, local, _existing(document.root, local), entry, operation.value)
+            self._set(document, local, entries_along(document.root, local), entry, operation.value)
             return None
-        if entry is None or _is_null(entry.value):
-            self._set(document, local, _existing(document.root, local), entry, [])
+        if entry is None or is_null(entry.value):
+            self._set(document, local, entries_along(document.root, local), entry, [])
         elif isinstance(entry.value, Leaf):  # the short form of a list with one item
-            self._set(document, local, _existing(document.root, local), entry, [entry.value.value])
-        items = _mark_changed(document.root, _existing(document.root, local))
+            self._set(document, local, entries_along(document.root, local), entry, [entry.value.value])
+        items = mark_changed(document.root, entries_along(document.root, local))
         if items.is_mapping:
             raise EditError(f"found a mapping at {_label(path)}, expected a list")
         index = len(items.current())
@@ -304,20 +302,20 @@ class _Editor:
         if new or old == {} or inherited_tag(self._workspace, template, path[3]) is None:
             self._set(document, path, chain[:_TAG_DEPTH], tag, new)
         elif tag is not None:  # nothing is overridden any more
-            tags = _mark_changed(document.root, chain[: _TAG_DEPTH - 1])
+            tags = mark_changed(document.root, chain[: _TAG_DEPTH - 1])
             tags.remove(tag)
             if not tags.current():
-                _mark_changed(document.root, chain[:_ENTRY_DEPTH]).remove(chain[_ENTRY_DEPTH])
+                mark_changed(document.root, chain[:_ENTRY_DEPTH]).remove(chain[_ENTRY_DEPTH])
 
     def _set(
         self, document: Document, local: Path, chain: list[Entry], entry: Entry | None, value: Any
     ) -> None:
         value = self._values.from_json(local, value, lambda: _settings(local, entry))
         if entry is not None:
-            _mark_changed(document.root, chain[:-1])
-            _assign(entry, value, keeps_tags=_has_tags(local))
+            mark_changed(document.root, chain[:-1])
+            assign(entry, value, keeps_tags=_has_tags(local))
             return
-        parent = _mark_changed(document.root, chain)
+        parent = mark_changed(document.root, chain)
         for depth in range(len(chain), len(local)):
             if not parent.is_mapping or (isinstance(local[depth], int) and self._is_list(local[:depth])):
                 raise EditError(f"{_label(local[:depth])} has no item {local[depth]!r:.60}")
@@ -329,80 +327,6 @@ class _Editor:
 
     def _record_move(self, chain: list[Entry]) -> None:
         self._moved.setdefault(id(chain[-1]), (_first_path(chain), chain[-1]))
-
-
-def _existing(root: Collection, path: Path) -> list[Entry]:
-    """Return the entries along a path, as far as they exist."""
-    chain: list[Entry] = []
-    node: Node = root
-    for part in path:
-        entry = node.find(part) if isinstance(node, Collection) else None
-        if entry is None:
-            break
-        chain.append(entry)
-        node = entry.value
-    return chain
-
-
-def _mark_changed(root: Collection, chain: list[Entry]) -> Collection:
-    """Mark the collections along `chain` as changed, and return the last. Null becomes an empty mapping."""
-    node = root
-    node.is_changed = True
-    for entry in chain:
-        if _is_null(entry.value):
-            entry.value = Collection(is_mapping=True)
-        if not isinstance(entry.value, Collection):
-            raise EditError(f"found {format_value(entry.value.value)} in {entry.key}, expected a mapping")
-        node = entry.value
-        node.is_changed = True
-    return node
-
-
-def _assign(entry: Entry, value: Any, *, keeps_tags: bool = False) -> None:
-    """Give an entry a value, changing only the parts that differ."""
-    node = entry.value
-    if isinstance(node, Collection) and isinstance(value, dict if node.is_mapping else list):
-        node.is_changed = True
-        if isinstance(value, dict):
-            _assign_mapping(node, value, keeps_tags=keeps_tags)
-        else:
-            _assign_list(node, value)
-    elif isinstance(node, Collection) or not _is_unchanged(node.value, value):
-        entry.value = node_of(value)
-
-
-def _is_unchanged(old: Any, new: Any) -> bool:
-    is_special = isinstance(old, float) and not math.isfinite(old)  # forms get it as text, such as `.inf`
-    return is_same(old, new) or (is_special and new == format_scalar(old))
-
-
-def _assign_mapping(node: Collection, value: dict[Key, Any], *, keeps_tags: bool) -> None:
-    kept: set[Key] = {"tags"} if keeps_tags else set()
-    tags = node.by_key.get("tags") if keeps_tags else None
-    for key, child in value.items():
-        entry = node.find(key)
-        if entry is None:
-            entry = node.add(key, node_of(child), before=tags)  # a device's settings precede its tags
-        else:
-            _assign(entry, child)
-        kept.add(entry.key)
-    for entry in node.current():
-        if entry.key not in kept:
-            node.remove(entry)
-
-
-def _assign_list(node: Collection, value: list[Any]) -> None:
-    items = node.current()
-    end = 0
-    while end < min(len(items), len(value)) and is_same(value_of(items[-1 - end].value), value[-1 - end]):
-        end += 1
-    old, new = items[: len(items) - end], value[: len(value) - end]
-    for entry, child in zip(old, new, strict=False):
-        _assign(entry, child)
-    for entry in old[len(new) :]:
-        node.remove(entry)
-    for child in new[len(old) :]:
-        node.add(0, node_of(child), before=items[len(old)] if end else None)
 
 
 def _settings(path: Path, entry: Entry | None) -> Any:
@@ -425,10 +349,6 @@ def _key_of(owner: Entry, key: str) -> object:
 
 def _first_path(chain: list[Entry]) -> Path:
     return tuple(entry.first_key for entry in chain)
-
-
-def _is_null(node: Node) -> bool:
-    return isinstance(node, Leaf) and node.value is None
 
 
 def _label(path: Path) -> str:

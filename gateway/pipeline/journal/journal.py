@@ -155,7 +155,7 @@ class Journal:
             self._unlock()
             raise
         self._boots.start_epoch(self._boot_id, self.epoch)
-        elapsed_ns = max((lane.elapsed_at_start_ns() for lane in self._each_lane), default=0)
+        elapsed_ns = max((lane.startup.elapsed_at_start_ns() for lane in self._each_lane), default=0)
         for lane, recovery in zip(self._each_lane, recoveries, strict=True):
             for damage in recovery.damage:
                 self._report(lane.priority.name, damage)
@@ -175,9 +175,9 @@ class Journal:
             self._lock_file = self._filesystem.lock(self._directory / "lock")
             file = NumberFile(self._directory / "epoch", filesystem=self._filesystem)
             file_epoch = max(file.read())
-            recoveries = tuple(lane.open(file_epoch) for lane in self._each_lane)
+            recoveries = tuple(lane.startup.open(file_epoch) for lane in self._each_lane)
             self.missing_records = sum(loss.count for lane in recoveries for loss in lane.missing)
-            log_epoch = max((lane.epoch_max for lane in self._each_lane), default=0)
+            log_epoch = max((lane.startup.epoch_max for lane in self._each_lane), default=0)
             self.is_new = not (file_epoch or log_epoch)
             self.epoch = self._first_epoch if self.is_new else max(file_epoch, log_epoch) + 1
             if self._epoch_parity is not None:
@@ -292,7 +292,7 @@ class Journal:
         segment (one segment if an earlier run wrote them), and those older than `keep_ns` of running time in
         steps of `mark_ms` or 1/256 of it.
         """
-        return self._lanes[lane].cursor(
+        return self._lanes[lane].cursor_table.configure(
             name, streams=streams, keep_ns=keep_ns, max_bytes=max_bytes, full=full, is_precise=is_precise
         )
 
@@ -321,7 +321,7 @@ class Journal:
 
     def remove_cursor(self, name: str, *, lane: Priority) -> None:
         """Remove a cursor, and the data that only it retained."""
-        self._lanes[lane].remove_cursor(name)
+        self._lanes[lane].cursor_table.remove(name)
 
     def reader(self, source: Cursor | Priority, after: Position) -> Reader:
         """Return a reader for a cursor's records or for a whole lane, starting after a position."""

@@ -32,8 +32,8 @@ from gateway.pipeline.bridges.route import (
     TargetKind,
 )
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
-from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.reporting.report import ReportPolicy
+from gateway.pipeline.flow.stream import Stream
 from gateway.pipeline.plan.flow_graph import shortest_path
 from gateway.pipeline.plan.subscriptions import to_report_policy
 from gateway.pipeline.translate.expressions.expression import KIND_OF, ExpressionError, compile_expression

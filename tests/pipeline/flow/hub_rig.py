@@ -9,9 +9,10 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, Kind
 from gateway.core.point import Layout, Point, Priority, Value, ValueType
 from gateway.core.ports import Receipt as CommitReceipt
-from gateway.pipeline.flow.hub import Hub, Stream
+from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportPolicy
+from gateway.pipeline.flow.stream import Stream
 
 MS = 1_000_000
 S = 1_000_000_000

@@ -14,8 +14,8 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Priority, ValueType
 from gateway.pipeline.flow.expressions import BlockExpressions, TagExpression
-from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.reporting.report import ReportPolicy
+from gateway.pipeline.flow.stream import Stream
 from gateway.pipeline.translate.expressions.expression import Kind as Kind_
 from gateway.pipeline.translate.expressions.expression import compile_expression
 from tests.pipeline.flow.hub_rig import MS, Rig, S, layout, stream
@@ -144,7 +144,7 @@ def test_timer_memory_and_wakeups_are_bounded_by_the_deadlines() -> None:
     for number in range(5000):
         rig.put(block, number)
         rig.run_until(rig.clock.now_ns + 50 * MS)
-        assert len(rig.hub._heap) <= 3
+        assert len(rig.hub._reports.heap) <= 3
     assert rig.wakeups <= 2 * len(rig.journal.records)
     assert len(rig.journal.records) >= 2400
 

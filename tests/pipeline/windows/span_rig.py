@@ -18,8 +18,8 @@ from gateway.features.alarms.layout_alarms import LayoutAlarms
 from gateway.features.alarms.plan import AlarmPlan
 from gateway.features.alarms.register import AlarmRegister
 from gateway.pipeline.flow.calculated.counters import Count
-from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.reporting.report import ReportPolicy
+from gateway.pipeline.flow.stream import Stream
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.engine import TimeWindows

@@ -5,9 +5,9 @@
 
 frozen-values-stay-good:
   edits:
-    - file: gateway/pipeline/flow/hub.py
-      old: "for batch in self.staleness.due(self.image, now_ns):"
-      new: "if is_blocked: return\n        for batch in self.staleness.due(self.image, now_ns):"
+    - file: gateway/pipeline/flow/ageing.py
+      old: "for batch in self._hub.staleness.due(self._hub.image, now_ns):"
+      new: "if is_blocked: return\n        for batch in self._hub.staleness.due(self._hub.image, now_ns):"
 sparkplug-time-not-corrected:
   with: [scada]
   edits:
@@ -23,11 +23,12 @@ clock-step-resets-figure:
 buffer-counts-other-streams:
   with: [camera]
   edits:
-    - file: gateway/pipeline/journal/lanes/lane.py
-      old: "self.thinning.start_if_due(cursor)"
+    - file: gateway/pipeline/journal/lanes/lane_limits.py
+      old: "lane.thinning.start_if_due(cursor)"
       new: |-
-        self.thinning.start_if_due(cursor)
-                if cursor.waiting and sum(s.size for s in self.log.segments() if s.last > cursor.low) > cursor.max_bytes:
+        lane.thinning.start_if_due(cursor)
+                if cursor.waiting and sum(s.size for s in lane.log.segments() if s.last > cursor.low) > cursor.max_bytes:
+                    from gateway.pipeline.journal.losses import LossCause
                     cursor.drop(cursor.backlog.slices[0].upto, LossCause.OVERFLOW)
 drop-not-reported:
   with: [camera]
@@ -59,12 +60,12 @@ deleted-history-not-reported:
 downtime-expires-history:
   with: [history]
   edits:
-    - file: gateway/pipeline/journal/lanes/lane.py
-      old: "return max([self._recovered_state.elapsed_ns, *sealed_ns])"
+    - file: gateway/pipeline/journal/lanes/lane_startup.py
+      old: "return max([self.recovered_state.elapsed_ns, *sealed_ns])"
       new: |-
-        saved = self._recovered_state.cursors
-                stopped_ns = max(0, self._clock.monotonic_ns() - saved.monotonic_ns) if saved else 0
-                return max([self._recovered_state.elapsed_ns + stopped_ns, *sealed_ns])
+        saved = self.recovered_state.cursors
+                stopped_ns = max(0, self._lane._clock.monotonic_ns() - saved.monotonic_ns) if saved else 0
+                return max([self.recovered_state.elapsed_ns + stopped_ns, *sealed_ns])
 history-relies-on-any-rule:
   with: [history]
   edits:
@@ -122,7 +123,7 @@ rewritten-file-not-synced:
       new: ""
 restored-cursor-off-by-one:
   edits:
-    - file: gateway/pipeline/journal/lanes/lane.py
+    - file: gateway/pipeline/journal/lanes/lane_cursors.py
       old: "saved_cursor.low,\n"
       new: "(saved_cursor.low[0], saved_cursor.low[1] + 1),\n"
 

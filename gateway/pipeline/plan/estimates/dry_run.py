@@ -28,9 +28,10 @@ from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.commands.audit import Audit, AuditContents
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
-from gateway.pipeline.flow.hub import Hub, Stream
+from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportPolicy
+from gateway.pipeline.flow.stream import Stream
 from gateway.pipeline.flow.uplink import CustomMessages
 from gateway.pipeline.plan.calculated.expressions import compile_expressions
 from gateway.pipeline.plan.compiled import Compiled

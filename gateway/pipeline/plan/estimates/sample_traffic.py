@@ -10,8 +10,8 @@ import msgspec
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.reporting.report import ReportOn
+from gateway.pipeline.flow.stream import Stream
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.estimates.costs import LinkCost
 

@@ -7,9 +7,10 @@ import pytest
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.hub import Hub, Stream
+from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.reporting.report import ReportOn, ReportPolicy
+from gateway.pipeline.flow.stream import Stream
 from tests.support.manual_clock import ManualClock
 
 S = 1_000_000_000

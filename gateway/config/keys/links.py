@@ -1,0 +1,226 @@
+"""Base models of links and of their devices."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any, ClassVar, Final, Literal, Self
+
+from pydantic import Field
+
+from gateway.config import form_layouts
+from gateway.config.form_hints import FormHints
+from gateway.config.keys.alarms import DeviceAlarm
+from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, defaults
+from gateway.config.tag import Tag
+from gateway.config.values import Duration, HostPort, Text
+from gateway.core.errors import Problem
+from gateway.core.pair.duty import Output
+
+_ENABLED_DESCRIPTION: Final = (
+    "Whether the gateway communicates with the device. A disabled device keeps its tags, served addresses "
+    "and state. Its tags are bad, and commands are rejected."
+)
+
+
+class Demote(Model):
+    """When a device is considered offline, and how often it is retried."""
+
+    form_hints: ClassVar[FormHints] = FormHints(
+        labels={"after": "Failures in a row", "retry": "Retry interval"}
+    )
+
+    after: int = Field(
+        3,
+        ge=1,
+        le=1000,
+        description="Number of consecutive failures after which the device is considered offline.",
+    )
+    retry_ns: Annotated[int, Duration("100ms", "1d")] = Field(
+        "30s",
+        validate_default=True,
+        alias="retry",
+        description="Minimum interval between retries while the device is offline. Offline devices together "
+        "use at most 1/30 of their link's time; if there are many, they are retried less often.",
+    )
+
+
+class Link(Model):
+    """The keys that links of all drivers share. A driver's model adds its own."""
+
+    form_hints: ClassVar[FormHints] = form_layouts.LINK
+
+    driver: str = Field(description="The protocol of the link.")
+    attributes: Attributes = Field(
+        default_factory=dict,
+        description="Custom attributes for topics and `where`. They apply to all devices on the link.",
+    )
+    timestamps: Literal["device", "gateway"] = Field(
+        "device",
+        description="Source of the values' timestamps. device: the device's timestamp, if it provides one. "
+        "gateway: the time of arrival, for devices whose clock is wrong.",
+    )
+    shared: bool | None = Field(
+        None,
+        description="Whether both gateways of a redundant pair read this link. If false, only the active one "
+        "opens it. Default: depends on the driver; see redundancy.md.",
+    )
+
+    def is_shareable(self) -> bool:
+        """Return the default of `shared`: whether two gateways can read without disturbing each other."""
+        return False
+
+    def exclusive_output(self, devices: Iterable[Device]) -> Output:  # noqa: ARG002 - used by subclasses
+        """Return what a gateway of a pair must be allowed in order to open the link, if it is not shared.
+
+        The default suits a driver that may write without a command.
+        """
+        return Output.WRITE
+
+    def can_be_displaced(self) -> bool:
+        """Return whether the peer may end the connection because the other gateway of a pair connects."""
+        return (self.wire() or "").startswith("tcp ")
+
+    def tcp_peers(self) -> tuple[HostPort, ...]:
+        """Return the addresses of which the link needs one, for a standby to test; none if unknown."""
+        host = getattr(self, "host", None)
+        return (host,) if isinstance(host, HostPort) and (self.wire() or "").startswith("tcp ") else ()
+
+    def needed_output(self, devices: Iterable[Device] = ()) -> Output | None:
+        """Return None if the link is shared, and otherwise `exclusive_output`."""
+        is_shared = self.shared if isinstance(self.shared, bool) else self.is_shareable()
+        return None if is_shared else self.exclusive_output(devices)
+
+    def wire(self) -> str | None:
+        """Return an identifier of the connection or port, equal for links that would share it, or None if
+        there is none.
+        """
+        return None
+
+    def wire_key(self) -> str:
+        """Return the key that names the connection or port, for the error about a
+        second link that uses it.
+        """
+        return "host"
+
+    def peer(self) -> str:
+        """Return the peer's address, for display."""
+        return ""
+
+    def field_address(self) -> str:
+        """Return what the link connects to, whatever its name and the machine's state. A digest is stored."""
+        port = getattr(self, "port", None)  # `wire` resolves symbolic links, which change with each boot
+        return f"serial {port}" if isinstance(port, str) else (self.wire() or self.peer()).lower()
+
+    def field_address_of(self, name: str, device: Device) -> str:
+        """Return the address of one of the link's devices, which may depend on the device's name."""
+        return device.field_address().replace("{device}", name)
+
+    def lacks(self) -> tuple[str, str] | None:
+        """Return (found, expected) texts if a dependency of this link is not installed.
+
+        The link is then skipped.
+        """
+        return None
+
+    def files(self) -> tuple[str, ...]:
+        """Return the files that the link uses. A reload restarts the link if their content has changed."""
+        return ()
+
+    @classmethod
+    def implicit(cls, driver: str, host: object) -> dict[str, Any]:
+        """Return the settings of the implicit link for a device with `host`."""
+        return {"driver": driver, "host": host}
+
+
+class Device(Model):
+    """The keys that devices of all drivers share.
+
+    `tags`, `defaults` and `use` are merged before validation.
+    """
+
+    form_hints: ClassVar[FormHints] = form_layouts.DEVICE
+
+    address_keys: ClassVar[tuple[str, ...]] = ()
+    """The keys that tell devices on one link apart. Copies count them up, and templates omit them."""
+
+    link: Name | None = Field(None, description="Name of the link through which the device is reached.")
+    host: Text | None = Field(
+        None, description="Address of a device that has a dedicated connection, instead of `link`."
+    )
+    attributes: Attributes = Field(
+        default_factory=dict,
+        description="Custom attributes for topics and `where`: `{area: hall1}` defines `{area}`.",
+    )
+    timestamps: Literal["device", "gateway"] | None = Field(
+        None, description="Source of the values' timestamps: device or gateway. Default: the link's setting."
+    )
+    demote: Demote = Field(
+        default_factory=defaults(Demote), description="When the device is considered offline."
+    )
+    alarm: DeviceAlarm | None = Field(
+        None, description="Raises an alarm if the device sends no data: `{silent: 1m}`. See alarms.md."
+    )
+    enabled: bool = Field(True, description=_ENABLED_DESCRIPTION)
+    uid: Name | None = Field(None, description=UID_DESCRIPTION)
+
+    def problems(self) -> Iterable[Problem]:
+        if self.alarm is not None:
+            yield from (
+                Problem(("alarm", *problem.path), problem.found, problem.expected)
+                for problem in self.alarm.problems()
+            )
+
+    def is_disabled(self) -> bool:
+        """Return whether the device has `enabled: false`. A plug-in may use that key otherwise."""
+        return not self.enabled and type(self).model_fields["enabled"].description == _ENABLED_DESCRIPTION
+
+    def heartbeat_output(self) -> str:
+        """Return the address to which the driver writes a heartbeat, or an empty string."""
+        return ""
+
+    def field_address(self) -> str:
+        """Return what tells this device from others on its link, whatever its name. The text is stored."""
+        return self.station()
+
+    def field_outputs(self, tag: Tag) -> Iterable[str]:
+        """Return the addresses on the link that commands for a tag write to. The texts are stored.
+
+        `gateway.core.outputs` says how to name a part of an address.
+        """
+        address = tag.field_output()
+        return (f"{self.field_address()} {address}",) if address else ()
+
+    @classmethod
+    def settings_from_name(
+        cls,
+        name: str,  # noqa: ARG003 - used by subclasses
+        settings: Mapping[str, Any],  # noqa: ARG003 - used by subclasses
+        link: Mapping[str, Any],  # noqa: ARG003 - used by subclasses
+    ) -> dict[str, Any]:
+        """Return the nested keys whose values follow from the device's name, so that a rename can keep them.
+
+        `settings`, which includes the template and the tags, and `link` are as written, and not validated.
+        """
+        return {}
+
+    @property
+    def station_term(self) -> str:
+        """The protocol's name for `station()`, for messages."""
+        return "address"
+
+    def station(self) -> str:
+        """Return the device's number on its link (`{unit}` in topics) as text, or an empty string if it has
+        none.
+        """
+        return ""
+
+    def files(self) -> tuple[str, ...]:
+        """Return the files that describe the device.
+
+        A reload restarts its link if their content has changed.
+        """
+        return ()
+
+    def with_site_zone(self, time_zone: str | None) -> Self:  # noqa: ARG002 - for subclasses
+        """Return the device with `gateway: time_zone` applied to the keys that default to it."""
+        return self

@@ -1,0 +1,118 @@
+"""Publishes the changes of quality that time causes: stale values, and values that a pause has frozen."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from gateway.core.batch import Batch, Kind, Part
+from gateway.core.clock import Clock
+from gateway.core.snapshot import Snapshot
+from gateway.pipeline.flow.frozen_values import FrozenValues, QualityChange
+from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
+from gateway.pipeline.flow.stream_reports import StreamReports
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.hub import Hub
+
+
+class Ageing:
+    """Applies the results of `Staleness` and `FrozenValues` to the image, streams and calculated tags."""
+
+    def __init__(
+        self,
+        hub: Hub,
+        *,
+        clock: Clock,
+        reports: StreamReports,
+        deadbands: EventDeadbands,
+        frozen: FrozenValues,
+    ) -> None:
+        self._hub = hub
+        self._clock = clock
+        self._reports = reports
+        self._deadbands = deadbands
+        self._frozen = frozen
+
+    def each_second(self) -> None:
+        """Publish values that have become stale, and those that need a record with the gateway's time."""
+        wall_ns, now_ns, is_blocked = (
+            self._clock.wall_ns(),
+            self._clock.monotonic_ns(),
+            self._hub.is_blocked(),
+        )
+        for batch in self._hub.staleness.due(self._hub.image, now_ns):
+            if batch.layout in self._hub.source_times.timelines:
+                self._hub.source_times.process(batch)
+            self._hub.mark_time(batch)
+            # calculated tags and windows track the age of their inputs themselves
+            self._hub.image.update(batch)
+            if batch.columns is not None and batch.layout in self._hub.read_in_parts:
+                self._report_stale_part(batch, wall_ns, now_ns)
+            elif is_blocked:  # no timer sends a deferred report or checks a calculated tag
+                self._report_quality(msgspec.structs.replace(batch, kind=Kind.EVENT), wall_ns, now_ns)
+            else:
+                self._reports.report(batch)
+        if is_blocked:
+            self._change_qualities(self._frozen.mark(self._unpolled(), wall_ns, now_ns), wall_ns, now_ns)
+            for change in self._frozen.unread(self._current(), now_ns):
+                batch = change.for_receivers(wall_ns, now_ns)
+                self._hub.mark_time(batch)
+                self._reports.report(batch)
+            return
+        restored = self._frozen.restore(self._unpolled(), now_ns, self._hub.offline_reason)
+        self._change_qualities(restored, wall_ns, now_ns)
+        for batch in list(self._hub.source_times.due()):
+            self._hub.mark_time(batch)
+            self._hub.dispatch(batch)
+
+    def _report_stale_part(self, batch: Batch, wall_ns: int, now_ns: int) -> None:
+        """Report some stale values of a layout. Calculated tags and windows know only the layout's age."""
+        batch.part = Part.NAMED
+        self._report_quality(batch, wall_ns, now_ns)
+        if self._hub.windows is not None:
+            now = msgspec.structs.replace(batch, received_ns=wall_ns, monotonic_ns=now_ns, is_repeated=True)
+            for derived in self._hub.windows.after(now):
+                self._hub.put(derived)
+
+    def mark_held(self, batch: Batch) -> None:
+        """Apply `FrozenValues.mark_held` to a batch of current values that have no age limit."""
+        layout = batch.layout
+        if not (layout.is_of_spans or layout in self._hub.supplied or self._hub.staleness.covers(layout)):
+            for part in self._frozen.mark_held(
+                self._hub.image.snapshot(layout), batch, self._clock.monotonic_ns()
+            ):
+                self._hub.image.update(part)
+
+    def _unpolled(self) -> Iterator[Snapshot]:
+        """Return the current values without an age limit."""
+        return (snapshot for snapshot in self._current() if not self._hub.staleness.covers(snapshot.layout))
+
+    def _current(self) -> Iterator[Snapshot]:
+        """Yield the values that describe the present. Records and finished spans are facts of the past."""
+        for snapshot in self._hub.image.snapshots():
+            layout = snapshot.layout
+            if not (layout.is_of_spans or layout in self._hub.supplied):
+                yield snapshot
+
+    def _change_qualities(self, changes: Iterable[QualityChange], wall_ns: int, now_ns: int) -> None:
+        for change in changes:
+            for part in change.for_image():
+                self._hub.image.update(part)
+            batch = change.for_receivers(wall_ns, now_ns)
+            self._hub.mark_time(batch)
+            self._report_quality(batch, wall_ns, now_ns)
+            if self._hub.windows is not None:
+                for derived in self._hub.windows.after(batch):
+                    self._hub.put(derived)
+
+    def _report_quality(self, batch: Batch, wall_ns: int, now_ns: int) -> None:
+        """Report values whose quality has changed without a reading, and the tags calculated from them."""
+        self._deadbands.record_repeat(batch.layout, batch.columns)
+        self._reports.report(batch)
+        if self._hub.virtual is not None:
+            for derived in self._hub.virtual.requalify(batch, wall_ns, now_ns):
+                derived.is_repeated, derived.part = True, batch.part
+                self._hub.put(derived)

@@ -1,0 +1,244 @@
+"""Runs the reporters of the hub's streams, for new batches and at their deadlines."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from gateway.core.batch import Batch
+from gateway.core.clock import Clock
+from gateway.core.point import Layout, Priority
+from gateway.core.ports import Receipt
+from gateway.pipeline.flow.messages import Message, MessageRows
+from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
+from gateway.pipeline.flow.reporting.event_heartbeats import EventHeartbeats
+from gateway.pipeline.flow.reporting.report import (
+    PointReportState,
+    Reporter,
+    ReportOn,
+    ReportPolicy,
+)
+from gateway.pipeline.flow.scans.scan_rows import PARTS_STREAM, PartReporter, RowReporter
+from gateway.pipeline.flow.sequencer import Journal, Sequencer
+from gateway.pipeline.flow.stream import NEVER_NS, ReportStream, Stream, Subscriber
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.hub import Hub
+    from gateway.pipeline.flow.reporting.bends import BendReporter
+
+BLOCKED_WAIT_NS: Final = 1_000_000_000  # retry interval for due reports while the journal is blocked
+
+
+def _new_reporter(
+    layout: Layout, policy: ReportPolicy, columns: tuple[int, ...] | None
+) -> Reporter | BendReporter:
+    if policy.is_row:
+        return RowReporter(layout, policy=policy, columns=columns)
+    if policy.on is not ReportOn.BEND:
+        return Reporter(layout, policy=policy, columns=columns)
+    from gateway.pipeline.flow.reporting.bends import BendReporter  # imported only when used
+
+    return BendReporter(layout, policy=policy, columns=columns)
+
+
+class StreamReports:
+    """The reporters of all streams. Their reports go to the sequencer."""
+
+    def __init__(
+        self, hub: Hub, *, clock: Clock, journal: Journal, sequencer: Sequencer, deadbands: EventDeadbands
+    ) -> None:
+        self._hub = hub
+        self._clock = clock
+        self._journal = journal
+        self._sequencer = sequencer
+        self._deadbands = deadbands
+        self.feeds: dict[Layout, tuple[ReportStream, ...]] = {}
+        self._feeds_by_stream: dict[str, list[tuple[Layout, ReportStream]]] = {}
+        self.heap: list[tuple[int, int, ReportStream]] = []
+        self._pushes = 0
+
+    def connect(self, streams: Iterable[tuple[Stream, Sequence[Subscriber]]]) -> None:
+        """Replace the streams and their subscribers. Unchanged reporters keep their state."""
+        previous = {
+            (feed.name, feed.lane, layout): feed for layout, old in self.feeds.items() for feed in old
+        }
+        feeds: dict[Layout, list[ReportStream]] = {}
+        for stream, outboxes in streams:
+            for layout, columns in stream.columns.items():
+                before = previous.get((stream.name, stream.lane, layout))
+                if before is not None and before.reporter.reports(stream.policy, columns):
+                    reporter = before.reporter
+                elif MessageRows.applies(stream.policy, columns) and layout in self._hub.messages.layouts:
+                    reporter = MessageRows(layout, policy=stream.policy, columns=columns)
+                else:
+                    reporter = _new_reporter(layout, stream.policy, columns)
+                    if stream.policy.heartbeat_ns:
+                        self._add_event_heartbeats(reporter, layout, stream.policy.heartbeat_ns)
+                feeds.setdefault(layout, []).append(ReportStream(stream, reporter, outboxes))
+                if isinstance(reporter, RowReporter):
+                    self._connect_rows(layout, feeds[layout][-1], reporter)
+                of_parts: type[Reporter] = PartReporter
+                if isinstance(reporter, MessageRows):
+                    self._hub.messages.add(layout, partial(self._emit_row, feeds[layout][-1], reporter))
+                    of_parts = Reporter  # the history also needs the changes of quality
+                if stream.policy.keeps_parts or of_parts is Reporter:
+                    reporter = of_parts(layout, policy=ReportPolicy(), columns=columns)
+                    parts = msgspec.structs.replace(stream, name=PARTS_STREAM)
+                    feeds[layout].append(ReportStream(parts, reporter, ()))
+        self.feeds = {layout: tuple(layout_feeds) for layout, layout_feeds in feeds.items()}
+        self._feeds_by_stream = {}
+        for layout, layout_feeds in self.feeds.items():
+            for feed in layout_feeds:
+                self._feeds_by_stream.setdefault(feed.name, []).append((layout, feed))
+        subscribers = [
+            outbox
+            for layout_feeds in self.feeds.values()
+            for feed in layout_feeds
+            for outbox in feed.outboxes
+        ]
+        self._hub.pace.windows = tuple(dict.fromkeys(subscribers))
+        self.heap = []
+        for layout_feeds in self.feeds.values():
+            for feed in layout_feeds:
+                if feed.reporter.deadline_ns != NEVER_NS:
+                    self._schedule(feed)
+
+    def _connect_rows(self, layout: Layout, feed: ReportStream, rows: RowReporter) -> None:
+        previous = [old.reporter for old in self.feeds.get(layout, ())]
+        if rows not in previous:
+            has_had_parts = layout in self._hub.read_in_parts
+            rows.continue_scan(previous, self._clock.monotonic_ns(), has_had_parts=has_had_parts)
+        rows.emit, rows.is_polled = partial(self._sequencer.emit, feed), self._is_polled
+
+    def _is_polled(self, layout: Layout) -> bool:
+        return self._hub.staleness.covers(layout)
+
+    def _add_event_heartbeats(
+        self, reporter: Reporter | BendReporter, layout: Layout, period_ns: int
+    ) -> None:
+        """Let a reporter repeat current values. Records and time windows are facts, which are sent once."""
+        if self._hub.image.has(layout) and not layout.is_of_spans and layout not in self._hub.supplied:
+            snapshot, now_ns = self._hub.image.snapshot(layout), self._clock.monotonic_ns()
+            reporter.repeat_events(
+                EventHeartbeats(
+                    snapshot,
+                    reporter.columns,
+                    period_ns=period_ns,
+                    now_ns=now_ns,
+                    unsynchronised_ns=lambda: self._hub.unsynchronised_ns,
+                )
+            )
+
+    def report(self, batch: Batch) -> list[Receipt]:
+        """Offer a batch to the reporter of each of its streams, and return the receipts."""
+        receipts: list[Receipt] = []
+        now_ns = self._clock.monotonic_ns()
+        for feed in self.feeds.get(batch.layout, ()):
+            out = feed.reporter.offer(batch, now_ns)
+            if out is not None:
+                receipts.append(self._sequencer.emit(feed, out))
+            if feed.reporter.deadline_ns < feed.scheduled_ns:
+                self._schedule(feed)
+        batch.unlike = None  # no longer needed, and would keep old values in memory
+        return receipts
+
+    def _emit_row(self, feed: ReportStream, rows: MessageRows, message: Message) -> list[Receipt]:
+        row = rows.row(message)
+        return [] if row is None else [self._sequencer.emit(feed, row)]
+
+    def abandon_scans(self, layouts: Iterable[Layout] | None = None) -> None:
+        """Emit the rows of the unfinished scans of `layouts`, or of all, after their links have stopped."""
+        for layout in self.feeds if layouts is None else layouts:
+            for feed in self.feeds.get(layout, ()):
+                if isinstance(feed.reporter, RowReporter):
+                    feed.reporter.abandon_scan(self._clock.monotonic_ns())
+
+    def needs_scan(self, layout: Layout, column: int) -> bool:
+        """Return whether a stream of whole scans has withheld a named read of this column's layout."""
+        reporters = (feed.reporter for feed in self.feeds.get(layout, ()))
+        return any(isinstance(reporter, Reporter) and reporter.needs_scan(column) for reporter in reporters)
+
+    def report_state(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
+        """Return the reporting state of a point in a stream, or None if it has not been reported there."""
+        states = (
+            feed.reporter.report_state(column) for feed in self.feeds.get(layout, ()) if feed.name == stream
+        )
+        return next((state for state in states if state is not None), None)
+
+    def delivered_streams(self, layout: Layout) -> list[str]:
+        """Return the names of the journalled streams that deliver a layout to receivers."""
+        return [feed.name for feed in self.feeds.get(layout, ()) if feed.outboxes and feed.lane is not None]
+
+    def resend(self, stream: Stream) -> None:
+        """Resend the current values of a stream, because some of its records were lost."""
+        now_ns = self._clock.monotonic_ns()
+        for layout, feed in self._feeds_by_stream.get(stream.name, ()):
+            if feed.lane != stream.lane or layout in self._hub.supplied:
+                continue
+            self._deadbands.record_repeat(layout, feed.reporter.columns)
+            read = feed.reporter.snapshot(now_ns)
+            batches = (
+                self._hub.image.snapshot(layout).told_again(feed.reporter.columns)
+                if read is None
+                else (read,)
+            )
+            for batch in batches:
+                if read is None:  # the image keeps no time quality
+                    self._hub.mark_time(batch)
+                self._sequencer.emit(feed, batch)
+            if feed.reporter.deadline_ns < feed.scheduled_ns:
+                self._schedule(feed)
+
+    def throttle(self, min_ns: Mapping[str, int]) -> None:
+        """Throttle streams to one report per point every `min_ns[stream]`; 0 ends the throttling.
+
+        Alarms and events are exempt.
+        """
+        now_ns = self._clock.monotonic_ns()
+        for feeds in self.feeds.values():
+            for feed in feeds:
+                if feed.name in min_ns and feed.lane is not Priority.ALARM:
+                    feed.reporter.throttle(min_ns[feed.name], now_ns)
+                    self._schedule(feed)
+
+    def take_throttled_count(self, streams: Collection[str]) -> int:
+        """Return and reset the number of values of these streams that throttling has dropped."""
+        count = 0
+        for feeds in self.feeds.values():
+            for feed in feeds:
+                if feed.name in streams and feed.reporter.throttled_values:
+                    count += feed.reporter.throttled_values
+                    feed.reporter.throttled_values = 0
+        return count
+
+    def emit_due(self, now_ns: int) -> None:
+        """Emit the heartbeats and deferred changes that are due."""
+        heap = self.heap
+        while heap and heap[0][0] <= now_ns:
+            _due_ns, _order, feed = heapq.heappop(heap)
+            feed.deadlines.pop()
+            feed.scheduled_ns = feed.deadlines[-1] if feed.deadlines else NEVER_NS
+            if not self._journal.is_blocked():
+                out = feed.reporter.due(now_ns)
+                if out is not None:
+                    self._deadbands.record_repeat(out.layout, out.columns)
+                    self._sequencer.emit(feed, out)
+                self._schedule(feed, not_before_ns=now_ns + 1)
+            else:
+                self._schedule(feed, not_before_ns=now_ns + BLOCKED_WAIT_NS)
+
+    def _schedule(self, feed: ReportStream, *, not_before_ns: int = 0) -> None:
+        """Schedule a check of the stream at its deadline, unless an earlier check is already scheduled."""
+        check_ns = max(feed.reporter.deadline_ns, not_before_ns)
+        if check_ns >= feed.scheduled_ns:
+            return
+        feed.scheduled_ns = check_ns
+        feed.deadlines.append(check_ns)
+        self._pushes += 1
+        heapq.heappush(self.heap, (feed.scheduled_ns, self._pushes, feed))
+        if self.heap[0][2] is feed:
+            self._hub.arm()
