@@ -182,9 +182,14 @@ class CertificateFolder:
                 f"to {key_bits.stop - 1} bits"
             )
             raise ChannelError(StatusCode.BadCertificatePolicyCheckFailed, reason)
-        check_time(certificate, now_ns, StatusCode.BadCertificateTimeInvalid)
-        _check_key_usage(certificate)
         trust_list = self._load_trust_list()
+        try:
+            check_time(certificate, now_ns, StatusCode.BadCertificateTimeInvalid)
+        except ChannelError:
+            if certificate not in trust_list.trusted:
+                self._reject(certificate)  # so that the operator can see its dates
+            raise
+        _check_key_usage(certificate)
         if certificate not in trust_list.trusted and not self._trusts_all:
             self._check_issuers(certificate, chain[1:], trust_list, now_ns)
         _check_revocation(certificate, trust_list)

@@ -7,7 +7,7 @@ import hashlib
 import logging
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
@@ -16,6 +16,7 @@ from gateway.core.trust import CertificateUse, StoredCertificate, TrustStore
 from gateway.pipeline.plan.certificates import WARN_BEFORE, configured_certificates
 from gateway.pipeline.plan.plugins import driver_plugin
 
+_LISTED_PER_FILE: Final = 10  # a system's bundle has more than a hundred
 _log = logging.getLogger("gateway.management")
 
 
@@ -81,9 +82,10 @@ def _stored_certificates(
             _log.exception("cannot list certificates", extra={"link": name})
             messages.append(f"cannot list the certificates: {error}")
         errors += [f"{owner}: {message}" for message in messages]
-    for owner, path, certificate in configured_certificates(site):
-        der = certificate.public_bytes(Encoding.DER)
-        yield owner, "", StoredCertificate(CertificateUse.CONFIGURED, path.name, der)
+    for owner, path, certificates in configured_certificates(site):
+        for certificate in certificates[:_LISTED_PER_FILE]:
+            der = certificate.public_bytes(Encoding.DER)
+            yield owner, "", StoredCertificate(CertificateUse.CONFIGURED, path.name, der)
 
 
 def _describe(owner: str, link: str, stored: StoredCertificate, now: datetime.datetime) -> CertificateView:

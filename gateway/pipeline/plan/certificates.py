@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Iterator
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -27,29 +28,44 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
     where: str  # the configuration item that uses it, such as `link plc1`
     path: Path
     end: datetime.datetime
+    is_issuer: bool = False  # whether it follows the first certificate in the file
 
     def warning(self, now: datetime.datetime) -> str:
         """Return the expiry warning message."""
         day = f"{self.end:%Y-%m-%d}"
+        subject = f"{self.where}: the certificate {'of an issuer in ' if self.is_issuer else ''}{self.path}"
         if self.end <= now:
-            return f"{self.where}: the certificate {self.path} expired on {day}"
-        return f"{self.where}: the certificate {self.path} expires in {(self.end - now).days} days, on {day}"
+            return f"{subject} expired on {day}"
+        return f"{subject} expires in {(self.end - now).days} days, on {day}"
 
 
 def expiring_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:
-    """Return the site's certificates that expire within `WARN_BEFORE`, earliest first. Reads files."""
-    expiring = {
-        CertificateExpiry(owner, path, certificate.not_valid_after_utc)
-        for owner, path, certificate in configured_certificates(site)
-        if certificate.not_valid_after_utc - now < WARN_BEFORE
-    }
+    """Return the files whose chain expires within `WARN_BEFORE`, earliest first. Reads files."""
+    expiring = []
+    for owner, path, certificates in configured_certificates(site):
+        earliest = min(_chain(certificates), key=lambda certificate: certificate.not_valid_after_utc)
+        if (end := earliest.not_valid_after_utc) - now < WARN_BEFORE:
+            expiring.append(CertificateExpiry(owner, path, end, is_issuer=earliest is not certificates[0]))
     return sorted(expiring, key=lambda expiry: (expiry.end, expiry.where, expiry.path))
 
 
-def configured_certificates(site: Site) -> Iterator[tuple[str, Path, Certificate]]:
-    """Yield the owner, path and first certificate of each certificate file that the configuration names."""
+def configured_certificates(site: Site) -> Iterator[tuple[str, Path, list[Certificate]]]:
+    """Yield the owner, path and certificates of each certificate file that the configuration names."""
     for owner, path in dict.fromkeys(_files(site)):
-        yield from ((owner, path, certificate) for certificate in _first_certificate(path))
+        if certificates := _read_certificates(path):
+            yield owner, path, certificates
+
+
+def _chain(certificates: list[Certificate]) -> Iterator[Certificate]:
+    """Yield the first certificate and the issuers that follow it, but no other authorities of a bundle."""
+    yield certificates[0]
+    for certificate, following in pairwise(certificates):
+        try:
+            if certificate.issuer == certificate.subject or certificate.issuer != following.subject:
+                return
+        except ValueError:  # a malformed name, which the console's list of certificates reports
+            return
+        yield following
 
 
 def _files(site: Site) -> Iterator[tuple[str, Path]]:
@@ -62,21 +78,19 @@ def _files(site: Site) -> Iterator[tuple[str, Path]]:
         yield from ((owner, site.directory / path) for owner, path in section.certificates)
 
 
-def _first_certificate(path: Path) -> Iterator[Certificate]:
-    """Yield the first certificate in a file. Unreadable files are reported elsewhere."""
+def _read_certificates(path: Path) -> list[Certificate]:
+    """Return the certificates in a file. Unreadable files are reported elsewhere."""
     try:
         data = read_bounded(path, SECRET_BYTES_MAX)
     except OSError:
-        return
+        return []
     if _PEM not in data and not data.startswith(_DER):
-        return
+        return []
     from cryptography import x509  # lazy import: only needed if there are certificates
 
     try:
-        # The leaf certificate comes first, followed by its issuers or other CAs.
-        certificate = (
-            x509.load_pem_x509_certificates(data)[0] if _PEM in data else x509.load_der_x509_certificate(data)
-        )
+        if _PEM in data:
+            return x509.load_pem_x509_certificates(data)
+        return [x509.load_der_x509_certificate(data)]
     except ValueError:
-        return
-    yield certificate
+        return []

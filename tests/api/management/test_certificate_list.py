@@ -3,7 +3,9 @@
 import datetime
 
 import pytest
-from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from drivers.opcua.security.application_certificate import make_certificate
@@ -11,6 +13,7 @@ from drivers.opcua.security.certificates import CertificateFolder
 from drivers.opcua.wire.chunks import ChannelError
 from gateway.api.management.certificate_list import list_certificates, trust_store
 from gateway.config.load import load
+from gateway.pipeline.plan.certificates import expiring_soon
 from gateway.pipeline.plan.kinds import kinds
 
 NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
@@ -62,6 +65,42 @@ def test_certificates_are_listed_with_their_validity_and_unreadable_files_are_na
         ("uplink cloud", "configured", "expiring"),
     ]
     assert listed.errors == ["server mes: trusted/cut.der is not a certificate in PEM or DER format"]
+
+
+def pem(subject, issuer, days):
+    key = ec.generate_private_key(ec.SECP256R1())
+    names = [x509.Name.from_rfc4514_string(f"CN={name}") for name in (issuer, subject)]
+    builder = x509.CertificateBuilder(*names, key.public_key(), 1).not_valid_before(NOW.replace(year=2020))
+    builder = builder.not_valid_after(NOW + datetime.timedelta(days))
+    return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
+
+
+def test_all_certificates_of_a_file_are_listed_and_a_chain_expires_with_its_issuer(site, tmp_path):
+    write(tmp_path / "ca.pem", pem("leaf", "middle", 300) + pem("middle", "root", 5) + pem("old", "old", -1))
+    listed = [(item.name, item.validity) for item in list_certificates(site, tmp_path, NOW).certificates]
+    assert listed == [("old", "expired"), ("middle", "expiring"), ("leaf", "valid")]
+    [expiry] = expiring_soon(site, NOW)
+    assert f"an issuer in {tmp_path}/ca.pem expires in 5 days" in expiry.warning(NOW)
+
+
+def test_a_large_bundle_does_not_fill_the_list(site, tmp_path):
+    write(tmp_path / "ca.pem", b"".join(pem(number, number, 300) for number in range(30)))
+    assert len(list_certificates(site, tmp_path, NOW).certificates) == 10
+
+
+@pytest.mark.parametrize(("age_days", "validity"), [(400, "expired"), (-10, "not_yet_valid")])
+def test_a_peer_that_is_rejected_for_its_dates_is_listed(site, tmp_path, make, age_days, validity):
+    folder, der = CertificateFolder(tmp_path / "pki"), make(age_days)
+
+    def connect():
+        with pytest.raises(ChannelError, match="only valid from"):
+            folder.check(der, int(NOW.timestamp()) * 10**9)
+        listed = list_certificates(site, tmp_path, NOW).certificates
+        return [(item.use, item.validity) for item in listed if item.link]
+
+    assert connect() == [("rejected", validity)]
+    trust_store(site, "mes", tmp_path).trust(der)
+    assert connect() == [("trusted", validity)]
 
 
 def test_a_change_of_trust_applies_to_all_copies_and_to_no_other_certificate(site, tmp_path, make):
