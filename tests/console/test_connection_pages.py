@@ -197,7 +197,9 @@ def test_rejected_messages_are_resent_or_discarded_on_the_uplink_page(console, o
 
 def test_the_server_page_has_the_clients_and_the_addresses_that_they_read(console, open_page):
     vera = console.client("vera")
-    rows = list(csv.DictReader(io.StringIO(vera("GET", "servers/scada/addresses.csv").body.decode())))
+    text = vera("GET", "servers/scada/addresses.csv").body.decode()
+    assert text[0] == "\ufeff"  # otherwise Excel reads it in the local code page
+    rows = list(csv.DictReader(io.StringIO(text[1:])))
     assert [(row["address"], row["tag"], row["scale"], row["access"]) for row in rows[:4]] == [
         ("hr:0", "oven/level", "raw * 0.1", "read"),
         ("hr:1", "oven/sp", "", "read, write"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 from functools import partial
 from typing import Annotated, Final
 from urllib.parse import quote
@@ -102,7 +103,7 @@ class ServerResource:
         def encode() -> bytes:
             table = address_table(site, name)
             if suffix == "csv":
-                return csv_table(table.columns, table.rows)
+                return codecs.BOM_UTF8 + csv_table(table.columns, table.rows)  # Excel needs the mark
             return workbook("Addresses", table.columns, table.rows)
 
         disposition = f"attachment; filename*=UTF-8''{quote(name, safe='')}-addresses.{suffix}"

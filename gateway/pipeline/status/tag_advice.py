@@ -88,7 +88,7 @@ TEXTS: Final[dict[QualityCause, tuple[str, ...]]] = {
         "In a redundant pair, open this tag on the active gateway. Otherwise see the link's page.",
     ),
     QualityCause.NO_CONNECTION: (
-        "The gateway has no connection to the device.",
+        "The gateway cannot reach the device, or the device rejects it.",
         "Check that the device is switched on, and check its cable and any firewall.",
         "Compare the link's address, port and credentials with the device.",
         "Use Test in the device's form to see which step fails.",

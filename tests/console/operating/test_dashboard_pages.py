@@ -52,6 +52,7 @@ def console(plant, tmp_path_factory):
         config["devices"]["oven"]["tags"] |= {
             "heat": {"at": "hr:110", "type": "float32", "unit": "°C", "alarm": {"high": 80}},
             "rough": {"at": "hr:110", "type": "float32", "decimals": 0},
+            "long": {"at": "hr:110", "type": "float32", "scale": 1e19},
             "door": {"at": "co:5", "type": "bool"},
             ARABIC: {"at": "hr:102", "type": "uint16"},
         }
@@ -251,6 +252,14 @@ def test_one_click_makes_the_dashboard_of_a_device_and_a_bar_chart_is_added(open
     assert page.inner_text(".bar-caption").endswith(": no data")
     page.goto(create(console, "Unrecorded", {"kind": "bars", "tags": ["oven/sp"]}))
     page.wait_for_selector(".bar-problem:has-text('the history does not include oven/sp')")
+
+
+def test_a_long_number_keeps_its_last_digits(open_page, console):
+    path = create(console, "Long", *[{"kind": "value", "tags": ["oven/long"], "width": 1}] * 6)
+    page = open_page("vera", path, viewport={"width": 1200, "height": 720})
+    value = page.wait_for_selector(".readout[style] .value:text-matches('[0-9]{21}')").bounding_box()
+    widget = page.locator(".widget").first.bounding_box()
+    assert value["x"] + value["width"] < widget["x"] + widget["width"]
 
 
 def test_decimals_round_pages_but_not_the_api(open_page, console):

@@ -26,7 +26,7 @@ function describe(bar, amount, until) {
   const length = bar.from.slice(19) === end.slice(19) ? "" : ` (${Number(hours.toFixed(1))} h: the clocks changed)`;
   const period = `${dayOf(bar.from)} ${clockOf(bar.from)} to ${dayOf(end) === dayOf(bar.from) ? "" : `${dayOf(end)} `}${clockOf(end)}${length}`;
   if (bar.value === null) return `${period}: no data`;
-  const reason = bar.good < 1 ? `values for ${Math.floor(bar.good * 1000) / 10} % of the time` : "a jump or an earlier gap in the values";
+  const reason = bar.good < 1 ? `values for ${Math.floor(bar.good * 1000) / 10 || "less than 0.1"} % of the time` : "a jump or an earlier gap in the values";
   return `${period}: ${amount}${until ? " so far" : ""}${stateOf(bar) === "estimate" ? `, an estimate (${reason})` : ""}`;
 }
 
