@@ -1,4 +1,5 @@
-"""The kit for writing drivers: connections, polling, device health, event batches and commands.
+"""The public interface for plug-ins, and the parts that drivers share, such as connections and polling.
 
-Start with `polling` for devices that are polled, or `event_batcher` for devices that report.
+Start with `driver`, `uplink` or `feature` to write a plug-in. Of the shared parts, read `polling` first for
+devices that are polled, or `event_batcher` for devices that report.
 """

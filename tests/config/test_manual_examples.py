@@ -33,6 +33,7 @@ ELSEWHERE = [  # (page, start of the blocks, test that checks all such blocks)
     ("docs/console.md", "\nscrape_configs:", "tests/console/operating/test_operation_api.py"),
     ("docs/detectors.md", " plant\ndevices:", "tests/pipeline/plan/test_docs_detectors.py"),
     ("docs/development/architecture.md", PLAIN, "tests/examples/test_feature_watchlist.py"),
+    ("docs/development/drivers.md", PLAIN, "tests/kit/test_first_driver.py"),
     ("docs/development/simulation.md", PLAIN, "tests/simulation/gateway/test_stories.py"),
     ("docs/documents.md", (" map\n", " body\n"), "tests/pipeline/maps/test_docs_translation.py"),
     ("docs/edit-recipes.md", PLAIN, "tests/features/documents/test_edit_recipes.py"),

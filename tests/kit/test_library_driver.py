@@ -132,7 +132,7 @@ class ValveDriver(DeviceCommands[str, None]):
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.polling.run())
-            group.create_task(self.connection.keep(self.listen, lost=self.lost))
+            group.create_task(self.connection.keep_open(self.listen, lost=self.lost))
 
     async def read(self, layout: Layout) -> Reading:
         client = self.connection.client
@@ -140,7 +140,7 @@ class ValveDriver(DeviceCommands[str, None]):
 
     async def listen(self, client: Client) -> None:
         self.polling.read_now()
-        self.polling.heard(self.events)
+        self.polling.cancel_loss(self.events)
         self.report_value(await client.read("valve"), Cause.INTEGRITY)
         async for _name, value in client.subscribe():
             self.report_value(value, Cause.EVENT)
@@ -262,7 +262,7 @@ def test_shutdown_is_not_reported_as_a_loss() -> None:
     async def main() -> None:
         lost: list[int] = []
         connection = ClientConnection("line", "plant", lambda: connected(Plant()), clock=LoopClock())
-        task = asyncio.create_task(connection.keep(lost=lambda: lost.append(now_ns())))
+        task = asyncio.create_task(connection.keep_open(lost=lambda: lost.append(now_ns())))
         await until(lambda: connection.state is LinkState.UP)
         connection.drop("mute")
         await until(lambda: connection.traffic.connects == 2)
@@ -288,7 +288,7 @@ def test_only_declared_exceptions_count_as_connection_loss(*, is_grouped: bool) 
             "line", "plant", lambda: connected(Plant()), clock=LoopClock(), losses=(ValveError,)
         )
         with pytest.raises(ExceptionGroup if is_grouped else ValueError):
-            await connection.keep(work)
+            await connection.keep_open(work)
         assert connection.reason_down == "found -1"
         assert connection.traffic.connects == 2
 
@@ -336,7 +336,7 @@ def test_link_survives_a_spurious_cancellation_from_the_library(where: str) -> N
 
     async def main() -> None:
         connection = ClientConnection("line", "plant", connect, clock=LoopClock())
-        task = asyncio.create_task(connection.keep(work))
+        task = asyncio.create_task(connection.keep_open(work))
         await asyncio.sleep(60)
         assert (steps.count("connect"), connection.state) == (2, LinkState.UP)
         task.cancel()

@@ -1,0 +1,1 @@
+# Stubs of released import paths, because type checkers cannot follow gateway/moved_modules.py.

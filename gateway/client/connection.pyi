@@ -1,0 +1,1 @@
+from gateway.kit.connection import *  # noqa: F403 - a released import path

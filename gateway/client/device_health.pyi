@@ -1,0 +1,1 @@
+from gateway.kit.device_health import *  # noqa: F403 - a released import path

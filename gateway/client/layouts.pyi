@@ -1,0 +1,1 @@
+from gateway.kit.layouts import *  # noqa: F403 - a released import path

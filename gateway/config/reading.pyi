@@ -1,0 +1,1 @@
+from gateway.config.resolve.reading import *  # noqa: F403 - a released import path

@@ -1,0 +1,275 @@
+# driver.py reads these imports at run time.
+
+from gateway.aio.connection_steps import raw_connection, step_connect, step_listen, step_open_port
+from gateway.aio.endpoint import Endpoint
+from gateway.aio.environment import current_environment
+from gateway.aio.link_report import link_report, server_report
+from gateway.aio.openers import stream_opener
+from gateway.aio.server.listener import Listener
+from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.tls import TlsFiles
+from gateway.aio.transport.serial import SerialOpener
+from gateway.aio.transport.tcp import TcpOpener
+from gateway.aio.transport.udp import UdpOpener
+from gateway.config.document_models import DestinationModel, SourceModel
+from gateway.config.draft import Draft, DraftDevice, DraftTag
+from gateway.config.keys.links import Demote, Device, Link
+from gateway.config.keys.reconnect import Reconnect
+from gateway.config.keys.servers import Exposed, Exposure, ServerLink
+from gateway.config.keys.web_client import WebClientKeys
+from gateway.config.kinds import DocumentModels, DriverModels, ServerModels
+from gateway.config.model import Model
+from gateway.config.secret_marks import NotSecret, Secret, SecretEntries, SecretInUrl
+from gateway.config.site import DeviceSpec, ExposedPoint, LinkSpec, ScanClass, Site
+from gateway.config.tag import Tag
+from gateway.config.tags.device_tags import per_template
+from gateway.config.tags.tag_spec import TagSpec
+from gateway.config.values import Duration, FileRef, Host, HostPort, Size
+from gateway.core import quality
+from gateway.core.batch import Batch
+from gateway.core.batch import Cause as BatchCause
+from gateway.core.batch import Kind as BatchKind
+from gateway.core.bounded import Bound as QueueLimit
+from gateway.core.bounded import Level as QueueLevel
+from gateway.core.browse import (
+    BrowsePage,
+    BrowseParameter,
+    BrowseQuery,
+    Browser,
+    BrowseTarget,
+    Candidate,
+    Column,
+    MakeBrowser,
+    Node,
+)
+from gateway.core.clock import Clock
+from gateway.core.command import Action, Command, CommandResult, Operation, Outcome
+from gateway.core.command import RefusalCause as RejectionCause
+from gateway.core.connection_test import Claim, ConnectionTest, Tester, no_claims
+from gateway.core.dates import DateForm
+from gateway.core.document_transport import (
+    AccessAudit,
+    AcknowledgedAtSource,
+    AcknowledgementIntake,
+    AcknowledgementMatch,
+    ArchivedContent,
+    ArchivedDocument,
+    CommittingDestination,
+    ConfirmationFollows,
+    CountingTransport,
+    DocumentArchive,
+    DocumentDestination,
+    DocumentIntake,
+    DocumentSource,
+    HoldQueue,
+    MakeDestination,
+    MakeSource,
+    OrderedDestination,
+    OutgoingDocument,
+    ParsingDestination,
+    RandomAccessArchive,
+    RejectingSource,
+    RejectionStoringDestination,
+    SizedChunks,
+    UplinkIntakes,
+    WaitsForEarlierVersion,
+)
+from gateway.core.documents.document import Document, DocumentKind
+from gateway.core.driver import (
+    AdaptingDriver,
+    AdaptingLink,
+    AdaptingServer,
+    AddDevices,
+    CompiledLink,
+    CompiledServer,
+    CompileLink,
+    CompileServer,
+    ConcurrentLink,
+    ConditionalDriver,
+    CurrentValueLink,
+    DeviceDiscoveryDriver,
+    DeviceReader,
+    DeviceReport,
+    DeviceState,
+    DiscoveredDevice,
+    DiscoveredTagsCallback,
+    DiscoveryDeferredError,
+    DrainingDriver,
+    EventFeed,
+    FindValue,
+    HandingOverDriver,
+    IgnoringLink,
+    InheritingDriver,
+    KeepsFiles,
+    LinkDriver,
+    LinkReport,
+    LinkState,
+    LinkWithWarnings,
+    MessageLink,
+    NamedReader,
+    OnDemandDriver,
+    PastValues,
+    PointServer,
+    PolledLink,
+    ReadsDevices,
+    ReadsHistory,
+    ReportingLink,
+    ScanCost,
+    ScanningLink,
+    ScanRepeater,
+    ScheduledLink,
+    SourceFilteringLink,
+    TagDiscoveryDriver,
+    TagReader,
+    ValueHoldingDriver,
+)
+from gateway.core.encoding.text_codec import decode_text, encode_text
+from gateway.core.errors import (
+    ConfigError,
+    GatewayError,
+    LinkError,
+    LocalProtocolError,
+    Problem,
+    RemoteProtocolError,
+    StorageError,
+)
+from gateway.core.explain_steps import Explainer, Read, Step, StepDetails
+from gateway.core.firmware import (
+    BoardFirmware,
+    FirmwareDriver,
+    FirmwareLink,
+    FirmwareOrder,
+    FirmwareState,
+    FirmwareStep,
+    FirmwareUpdates,
+    FirmwareWait,
+    HashedFirmwareLink,
+    OrderedFirmwareDriver,
+)
+from gateway.core.frames import FrameLog
+from gateway.core.gated_driver import TakingOverDriver, UsesGate, WriteGuard
+from gateway.core.health.accounting import DropReason
+from gateway.core.health.line_load import Line, LineDemand, SharedLineLink
+from gateway.core.health.wire_counts import WireCounts
+from gateway.core.history import HistoryQuery
+from gateway.core.history import Page as HistoryPage
+from gateway.core.limit import Limit, apply_limit
+from gateway.core.map_discovery import MapDiscovery
+from gateway.core.native_type import NativeType
+from gateway.core.outputs import part_of
+from gateway.core.pair.duty import Output
+from gateway.core.pair.late_inhibition import (
+    has_lost_role,
+    inhibition_check,
+    is_withdrawn,
+    reject_if_inhibited,
+)
+from gateway.core.plugin import AddressingCases, CaseCodec, DriverPlugin, ImportFormat
+from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.core.ports import (
+    CommandService,
+    CommandTarget,
+    LogsEvents,
+    Receipt,
+    RoundingTarget,
+    SelectTarget,
+    ServerEventLog,
+    Sink,
+    ValidatingTarget,
+)
+from gateway.core.quality import Quality
+from gateway.core.session import Session
+from gateway.core.snapshot import Snapshot
+from gateway.core.tasks import Launch
+from gateway.core.trust import CertificateUse, StoredCertificate, TrustStore
+from gateway.core.validation import CustomValidator, Finding, Validate, Verdict
+from gateway.core.values.raw_conversion import ValueForm
+from gateway.core.values.scale import Scale, ScaleTable
+from gateway.core.values.written_values import UsesWrittenValues, WrittenValues, is_same_value
+from gateway.kit.backpressure_buffer import BackpressureBuffer
+from gateway.kit.browsing import PointDescription, ReportedPoints
+from gateway.kit.browsing import select as select_page
+from gateway.kit.commit_acknowledger import CommitAcknowledger
+from gateway.kit.connection import ClientConnection, LocalLink, raise_if_cancelled
+from gateway.kit.cycle_estimate import CycleEstimate
+from gateway.kit.device_clock import report_clock
+from gateway.kit.device_health import DeviceHealth, SharedLinkState
+from gateway.kit.event_batcher import EventBatcher
+from gateway.kit.http.web_client import WebClient, WebCredentials
+from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.layouts import device_layout, layouts_by_scan, scan_layouts
+from gateway.kit.line_queue import LineQueue
+from gateway.kit.link_keys import backoff_of, limits_of, open_tls, tls_files
+from gateway.kit.lost_values import LostValues
+from gateway.kit.parse_error_log import ParseErrorLog
+from gateway.kit.polled_controller import ControllerPlan, ControllerScan, ControllerTarget, PolledController
+from gateway.kit.polling import Polling
+from gateway.kit.probe.links import confirm_request, link_of_config, link_of_options
+from gateway.kit.ranges import format_ranges, ranges_of
+from gateway.kit.reading import Reading
+from gateway.kit.reading import Take as OnReading
+from gateway.kit.simulate.command import station_command
+from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, generator_for
+from gateway.kit.simulate.site import SimulatedSite, Witness
+from gateway.kit.timetable import Timetable
+from gateway.kit.unmapped_points import UnmappedPoints
+from gateway.kit.watches import Watches
+from gateway.kit.writes.command_slots import CommandSlots
+from gateway.kit.writes.commands import CommandExecutor, DeviceCommands
+from gateway.kit.writes.commands import command_bounds as command_limits
+from gateway.kit.writes.read_back import ReadBack
+from gateway.kit.writes.write_outcome import Sending as OnSending
+from gateway.kit.writes.write_outcome import WriteError, write_outcome
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox_entry import Entry as DeliveryEntry
+from gateway.terminal.json_output import emit, json_option
+from gateway.terminal.options import DURATION
+from gateway.terminal.text import echo
+
+__all__ = [
+    "DURATION", "AccessAudit", "AcknowledgedAtSource", "AcknowledgementIntake", "AcknowledgementMatch",
+    "Action", "AdaptingDriver", "AdaptingLink", "AdaptingServer", "AddDevices", "AddressingCases",
+    "ArchivedContent", "ArchivedDocument", "Backoff", "BackpressureBuffer", "Batch", "BatchCause",
+    "BatchKind", "BoardFirmware", "BrowsePage", "BrowseParameter", "BrowseQuery", "BrowseTarget", "Browser",
+    "Candidate", "CaseCodec", "CertificateUse", "Claim", "ClientConnection", "Clock", "Column", "Command",
+    "CommandExecutor", "CommandResult", "CommandService", "CommandSlots", "CommandTarget",
+    "CommitAcknowledger", "CommittingDestination", "CompileLink", "CompileServer", "CompiledLink",
+    "CompiledServer", "ConcurrentLink", "ConditionalDriver", "ConfigError", "ConfirmationFollows",
+    "ConnectionTest", "ControllerPlan", "ControllerScan", "ControllerTarget", "CountingTransport",
+    "CurrentValueLink", "CustomValidator", "CycleEstimate", "DateForm", "DeliveryEntry", "DeliveryQueue",
+    "Demote", "DestinationModel", "Device", "DeviceCommands", "DeviceDiscoveryDriver", "DeviceHealth",
+    "DeviceReader", "DeviceReport", "DeviceSpec", "DeviceState", "DiscoveredDevice", "DiscoveredTagsCallback",
+    "DiscoveryDeferredError", "Document", "DocumentArchive", "DocumentDestination", "DocumentIntake",
+    "DocumentKind", "DocumentModels", "DocumentSource", "Draft", "DraftDevice", "DraftTag", "DrainingDriver",
+    "DriverModels", "DriverPlugin", "DropReason", "Duration", "Endpoint", "EventBatcher", "EventFeed",
+    "Explainer", "Exposed", "ExposedPoint", "Exposure", "FileRef", "FindValue", "Finding", "FirmwareDriver",
+    "FirmwareLink", "FirmwareOrder", "FirmwareState", "FirmwareStep", "FirmwareUpdates", "FirmwareWait",
+    "FrameLog", "GatewayError", "HandingOverDriver", "HashedFirmwareLink", "HistoryPage", "HistoryQuery",
+    "HoldQueue", "Host", "HostPort", "IgnoredInput", "IgnoringLink", "ImportFormat", "InheritingDriver",
+    "KeepsFiles", "Launch", "Layout", "Limit", "Line", "LineDemand", "LineQueue", "Link", "LinkDriver",
+    "LinkError", "LinkReport", "LinkSpec", "LinkState", "LinkWithWarnings", "Listener", "LocalLink",
+    "LocalProtocolError", "LogsEvents", "LostValues", "MakeBrowser", "MakeDestination", "MakeSource",
+    "MapDiscovery", "MessageLink", "Model", "NamedReader", "NativeType", "Node", "NotSecret",
+    "OnDemandDriver", "OnReading", "OnSending", "Operation", "OrderedDestination", "OrderedFirmwareDriver",
+    "Outcome", "OutgoingDocument", "Output", "ParseErrorLog", "ParsingDestination", "PastValues", "Point",
+    "PointDescription", "PointServer", "PolledController", "PolledLink", "Polling", "Problem", "Quality",
+    "QueueLevel", "QueueLimit", "RandomAccessArchive", "Read", "ReadBack", "Reading", "ReadsDevices",
+    "ReadsHistory", "Receipt", "Reconnect", "RejectingSource", "RejectionCause",
+    "RejectionStoringDestination", "RemoteProtocolError", "ReportedPoints", "ReportingLink", "RoundingTarget",
+    "Scale", "ScaleTable", "ScanClass", "ScanCost", "ScanRepeater", "ScanningLink", "ScheduledLink", "Secret",
+    "SecretEntries", "SecretInUrl", "SelectTarget", "SerialOpener", "ServerEventLog", "ServerLink",
+    "ServerModels", "Session", "SharedLineLink", "SharedLinkState", "SimulatedSite", "Sink", "Site", "Size",
+    "SizedChunks", "Snapshot", "SourceFilteringLink", "SourceModel", "Step", "StepDetails", "StorageError",
+    "StoredCertificate", "Tag", "TagDiscoveryDriver", "TagReader", "TagSpec", "TakingOverDriver", "TcpOpener",
+    "Tester", "Timetable", "TlsFiles", "TrustStore", "UdpOpener", "UnmappedPoints", "UplinkIntakes",
+    "UsesGate", "UsesWrittenValues", "Validate", "ValidatingTarget", "Value", "ValueForm",
+    "ValueHoldingDriver", "ValueLimits", "ValueShape", "ValueType", "Verdict", "WaitsForEarlierVersion",
+    "Watches", "WebClient", "WebClientKeys", "WebCredentials", "WireCounts", "Witness", "WriteError",
+    "WriteGuard", "WrittenValues", "apply_limit", "backoff_of", "command_limits", "confirm_request",
+    "current_environment", "decode_text", "device_layout", "echo", "emit", "encode_text", "format_ranges",
+    "generator_for", "has_lost_role", "inhibition_check", "is_same_value", "is_withdrawn", "json_option",
+    "layouts_by_scan", "limits_of", "link_of_config", "link_of_options", "link_report", "no_claims",
+    "open_tls", "part_of", "per_template", "quality", "raise_if_cancelled", "ranges_of", "raw_connection",
+    "reject_if_inhibited", "report_clock", "scan_layouts", "select_page", "server_report", "station_command",
+    "step_connect", "step_listen", "step_open_port", "stream_opener", "tls_files", "write_outcome",
+]  # fmt: skip

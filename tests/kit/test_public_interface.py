@@ -1,0 +1,82 @@
+"""The public modules export the pinned names lazily, and the examples and docs need no others."""
+
+import ast
+import re
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from tests.support.source_files import ROOT, python_files, text_of
+
+KINDS = ("driver", "uplink", "feature")
+PINNED = Path(__file__).with_name("exports.txt").read_text().split()
+PUBLIC_IMPORT = re.compile(r"(?:from|import) gateway\.kit(?:\.| import )(?:driver|uplink|feature)\b")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_exports_are_pinned(kind):
+    """Names may be added to exports.txt, but a released name must stay."""
+    exported = [f"{kind}.{name}" for name in import_module(f"gateway.kit.{kind}").__all__]
+    assert exported == [name for name in PINNED if name.startswith(f"{kind}.")]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_module_exports_what_type_checkers_see(kind):
+    module, stub = import_module(f"gateway.kit.{kind}"), {}
+    exec((ROOT / f"gateway/kit/{kind}.pyi").read_text(), stub)
+    assert sorted(stub["__all__"]) == module.__all__ == dir(module)
+    assert [name for name in module.__all__ if getattr(module, name) is not stub[name]] == []
+
+
+def test_unknown_name_is_an_import_error():
+    with pytest.raises(ImportError, match=r"'Poling' from 'gateway\.kit\.driver'"):
+        from gateway.kit.driver import Poling  # noqa: F401
+
+
+def test_only_the_names_in_use_are_imported():
+    program = """
+import sys
+import gateway.core.feature, gateway.core.quality
+before = set(sys.modules)
+from gateway.kit import driver, uplink
+from gateway.kit.feature import Feature, quality
+print([name for name in set(sys.modules) - before if name.startswith("gateway")])
+"""
+    loaded = ast.literal_eval(subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True))
+    assert set(loaded) == {"gateway.kit", *(f"gateway.kit.{name}" for name in (*KINDS, "lazy_exports"))}
+
+
+def test_gateway_does_not_import_the_public_modules():
+    """They would hide an import from the layer tests."""
+    sources = python_files("gateway", "drivers", "firmware_bridge")
+    assert [path for path in sources if PUBLIC_IMPORT.search(text_of(path) or "")] == []
+
+
+def test_examples_and_development_docs_import_only_the_public_modules():
+    paths = [
+        *python_files("examples"),
+        *ROOT.glob("docs/development/*.md"),
+        ROOT / "tests/support/uplink_package.py",
+    ]
+    pattern = re.compile(r"(?:^ *|`)((?:from|import) (?:gateway|drivers)\b.*)", re.MULTILINE)
+    imports = [(path, line) for path in paths for line in pattern.findall(path.read_text())]
+    assert imports
+    assert [(path, line) for path, line in imports if not PUBLIC_IMPORT.match(line)] == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "page", "others"),
+    [
+        ("driver", "drivers", "Adapter Cable WriteTracker"),
+        ("driver", "polling", "ValueError"),
+        ("uplink", "uplinks", "Ledger LossRegister Outbox RejectedCounts Rig StoredCount Suspects"),
+        ("feature", "features", "CancelledError"),
+    ],
+)
+def test_classes_in_a_guide_are_exported(kind, page, others):
+    """`others` are built-in, belong to a test suite, or explain the gateway's internals."""
+    named = set(re.findall(r"`([A-Z][a-z]\w+)[`.(]", (ROOT / f"docs/development/{page}.md").read_text()))
+    assert named - {"None", *others.split(), *import_module(f"gateway.kit.{kind}").__all__} == set()
