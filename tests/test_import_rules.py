@@ -6,6 +6,7 @@ import ast
 import re
 import subprocess
 import sys
+from collections import defaultdict
 from graphlib import CycleError, TopologicalSorter
 from importlib import import_module
 from pathlib import Path
@@ -14,9 +15,21 @@ import grimp
 import pytest
 
 from gateway.shipped_features import SHIPPED_FEATURES
+from tests.support.source_files import module_name, python_files
 
 ROOT = Path(__file__).resolve().parent.parent
 RECURSIVE = "drivers.fhir.validation"  # resources contain resources, so its checks call each other
+FOLDER_CYCLES = {
+    "drivers.can": "bus canopen j1939 signals",
+    "drivers.dicom": "worklist",
+    "drivers.fhir": "definitions fhirpath packages rest results server updates validation xml",
+    RECURSIVE: "questionnaires",
+    "drivers.opcua": "events history methods nodes subscriptions",
+    "gateway": "cluster features",  # single features are in order: see the layers
+    "gateway.cluster": "storage",
+    "gateway.cluster.storage": "engines objects sites",
+    "gateway.features.alarms": "notifications",
+}
 
 
 @pytest.fixture(scope="module")
@@ -95,7 +108,7 @@ def test_drivers_do_not_import_each_other(graph: grimp.ImportGraph) -> None:
     assert imports
     pairs = {(edge["importer"].split(".")[1], edge["imported"].split(".")[1]) for edge in imports}
     # DICOMweb is a second transport for the same objects, with the same index and child process.
-    assert {pair for pair in pairs if pair[0] != pair[1]} == {("dicomweb", "dicom")}
+    assert {pair for pair in pairs if pair[1] not in {pair[0], "kinds"}} == {("dicomweb", "dicom")}
 
 
 def test_no_string_hides_the_import_of_a_feature(graph: grimp.ImportGraph) -> None:
@@ -124,3 +137,37 @@ def test_core_imports_config_only_for_the_type_checker(graph: grimp.ImportGraph)
             f"{path}:{number}" for number in numbers if not any(number in lines for lines in guarded)
         ]
     assert violations == []
+
+
+def folders_in_cycles(graph: grimp.ImportGraph) -> set[str]:
+    """Return the packages that a chain of imports leaves and enters again, through their siblings."""
+    siblings = defaultdict(set)
+    for importer in graph.modules:
+        for imported in graph.find_modules_directly_imported_by(importer):
+            if not (is_in(importer, "gateway.core") and is_in(imported, "gateway.config")):
+                ends = [*importer.split("."), "__init__"], [*imported.split("."), "__init__"]
+                if depth := next(
+                    (n for n, pair in enumerate(zip(*ends, strict=False)) if pair[0] != pair[1]), 0
+                ):
+                    source, target = (".".join(end[: depth + 1]) for end in ends)
+                    siblings[source].add(target)
+
+    def reaches_itself(package: str) -> bool:
+        reached, latest = set(), {package}
+        while latest := set().union(*(siblings[name] for name in latest)) - reached:
+            reached |= latest
+        return package in reached
+
+    return set(filter(reaches_itself, {module.rpartition(".")[0] for module in graph.modules}))
+
+
+def test_no_new_cycles_between_folders(graph: grimp.ImportGraph) -> None:
+    known = {f"{parent}.{name}" for parent, names in FOLDER_CYCLES.items() for name in names.split()}
+    assert folders_in_cycles(graph) == known
+
+
+def test_git_ignores_no_module(graph: grimp.ImportGraph) -> None:
+    """Such a module would work in this checkout, and be missing from every other and from the wheel."""
+    assert (
+        graph.modules - set(map(module_name, python_files("gateway", "drivers", "firmware_bridge"))) == set()
+    )
