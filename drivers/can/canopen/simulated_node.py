@@ -22,7 +22,6 @@ from drivers.can.wire.frame import Frame
 
 SimulatedValue: TypeAlias = bool | int | float | str | bytes
 
-DISABLED: Final = 1 << 31
 DEVICE_TYPE: Final[ObjectKey] = (0x1000, 0)
 ERROR_REGISTER: Final[ObjectKey] = (0x1001, 0)
 HEARTBEAT: Final[ObjectKey] = (0x1017, 0)

@@ -6,7 +6,6 @@ Events are confirmed only once they are on disk; until then outstations keep the
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
@@ -42,8 +41,6 @@ from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import Sink
 from gateway.kit.ignored_input import IgnoredInput
 from gateway.kit.lost_values import LostValues
-
-_log = logging.getLogger("drivers.dnp3")
 
 GRACE_NS: Final = 2_000_000_000  # time for a lost link to recover before all values go bad
 CONNECTION_MIN_NS: Final = 1_000_000_000  # a connection that ends sooner is an error, even if it carried data

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeAlias
@@ -27,8 +26,6 @@ from gateway.core.frames import FrameLog
 from gateway.core.ports import ServerEventLog
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.point_in_time import SnapshotGetter
-
-_log = logging.getLogger("gateway.dnp3")
 
 CLOCK_CHECK_S: Final = 1.0  # interval for checking whether the time is needed
 COMMANDS: Final = Bound(

@@ -20,7 +20,6 @@ from drivers.dnp3.wire.terms import (
 
 GROUPS: Final = frozenset({12, 41})
 _BY_INDEX: Final = frozenset({Qualifier.INDEX_8, Qualifier.INDEX_16})
-ANALOG_INT32: Final = 1
 ANALOG_FLOAT: Final = 3
 
 

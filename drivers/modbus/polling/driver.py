@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -37,8 +36,6 @@ from gateway.core.gated_driver import WriteGuard
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-
-_log = logging.getLogger("drivers.modbus")
 
 # maximum queueing time of the reads that probe for parallel request support
 _PARALLEL_PROBE_TIMEOUT_NS: Final = 10_000_000_000

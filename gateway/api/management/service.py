@@ -5,7 +5,6 @@ session and role.
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final, Protocol
@@ -44,7 +43,6 @@ if TYPE_CHECKING:  # imported when the first console connects
     from gateway.api.management.resources import Resources
     from gateway.api.management.tags.live import LiveChanges
 
-_log = logging.getLogger("gateway.management")
 
 CONSOLES_MAX: Final = 8
 _DAY_MS: Final = 86_400_000

@@ -30,7 +30,6 @@ from gateway.pipeline.translate.json_editing.paths import Path, compile_path
 from gateway.pipeline.translate.json_editing.tree import encode_string
 from gateway.pipeline.translate.json_values import populated_values
 
-INDEX_MAX: Final = 999  # highest list index in an output document
 # Limit (Documents): Objects and lists in a JSON document that a map or `where` reads.
 # Beyond: It is treated like a document that is too large.
 CONTAINERS_MAX: Final = 1_000_000

@@ -57,11 +57,6 @@ def with_revision(version: Version, origin: str, order: int, rule: str) -> Versi
     return msgspec.structs.replace(version, seen=seen)
 
 
-def baseline(content: Content) -> Version:
-    """Return a version for content whose author is unknown. Every other version replaces it."""
-    return Version({}, {"": (Change("", 0, digest_of(content), is_removed=content.value is None),)})
-
-
 def covers(version: Version, other: Version) -> bool:
     """Return whether `version` has seen every change that `other` has seen."""
     return all(number <= version.seen.get(origin, 0) for origin, number in other.seen.items())
