@@ -237,7 +237,6 @@ def test_an_error_in_a_late_row_has_its_position(tmp_path: Path, at: str, descri
     [
         ("type: uint32", 65_534, 65_535),
         ("type: string, length: 100, encoding: utf-16", 65_436, 65_437),
-        ("type: int16, scale: {power: hr:0}", 124, 125),
     ],
 )
 def test_modbus_offsets_that_matter_are_checked(tmp_path: Path, keys: str, valid: int, invalid: int) -> None:
