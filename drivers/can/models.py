@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Annotated, ClassVar, Final, Literal
+import re
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import Field
 
@@ -191,6 +192,12 @@ class CanDevice(J1939DeviceKeys, CanopenKeys, SignalKeys, Device):
         return f"name {name.value:X}/{name.mask:X}" + (
             "" if name.expected_at is None else f"@{name.expected_at}"
         )
+
+    @classmethod
+    def fixed_addresses(cls, settings: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
+        addresses = (str(tag.get("at")) for tag in settings["tags"].values())
+        advice = "replace the identifier by a CANopen object or a J1939 parameter"
+        return [(address, advice) for address in addresses if re.match(r"(?i)0x[0-9a-f]+x?:", address)]
 
     def files(self) -> tuple[str, ...]:
         return () if self.eds is None else (self.eds,)

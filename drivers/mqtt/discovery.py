@@ -27,6 +27,7 @@ from gateway.kit.mqtt.subscriber import Delivery
 from gateway.kit.mqtt.wire.topics import has_wildcard
 
 NO_DEVICE: Final = "messages that discovered no device"
+_NO_READER: Final = "messages for no enabled device"
 _RETRY_S: Final = 1.0
 _log = logging.getLogger("gateway.mqtt")
 
@@ -128,6 +129,8 @@ class Discovery:
         if self._held is None or (topic := self._admit(delivery)) is None:
             if self.patterns:
                 self._count_ignored(delivery)
+            else:  # for example, the broker queued it before its device was disabled or removed
+                self.ignored.add_expected(_NO_READER)
             return None
         message = self._held.add(delivery)
         if message is None:

@@ -9,7 +9,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, TypeAdapter, WithJsonSchema
 
-from drivers.mqtt.topics import DEVICE_TOPIC, parse_availability_template, parse_template
+from drivers.mqtt.topics import DEVICE_TOPIC, is_literal, parse_availability_template, parse_template
 from drivers.mqtt.wildcards import is_within
 from gateway.config.form_hints import DATA_FORMAT, MONITORING, FormHints
 from gateway.config.kinds import DriverModels
@@ -191,6 +191,13 @@ class MqttDevice(MessageKeys, DiscoveringDevice):
             return {} if "prefix" in settings else {"prefix": default_prefix(name)}
         return _topics_with_name(settings, name)
 
+    @classmethod
+    def fixed_addresses(cls, settings: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
+        topics = [topic for tag in settings["tags"].values() for topic in _topics_in([tag, tag.get("write")])]
+        own = f"/{settings.get('topic')}/"  # devices may share the availability topic of their bridge
+        topics += [topic for topic in _topics_in(settings.get("availability")) if own in f"/{topic}/"]
+        return [(topic, "write it with {topic} or {device}") for topic in topics if is_literal(topic)]
+
     def field_address(self) -> str:
         return " ".join([self.topic, *filter(None, [self.records]), *format_where(self.where)])
 
@@ -204,6 +211,15 @@ class MqttDevice(MessageKeys, DiscoveringDevice):
             path = ("availability", index) if isinstance(self.availability, list) else ("availability",)
             for problem in keys.problems():
                 yield Problem((*path, *problem.path), problem.found, problem.expected)
+
+
+def _topics_in(value: object) -> list[str]:
+    """Return the topics of a text, of a mapping with `topic`, or of a list of those."""
+    if isinstance(value, dict):
+        return _topics_in(value.get("topic"))
+    if isinstance(value, list):
+        return [topic for item in value for topic in _topics_in(item)]
+    return [value] if isinstance(value, str) else []
 
 
 def _topics_with_name(settings: Mapping[str, Any], name: str) -> dict[str, Any]:

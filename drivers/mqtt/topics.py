@@ -18,6 +18,11 @@ def expand(template: str, *, topic: str, device: str) -> str:
     return _PLACEHOLDER.sub(lambda match: topic if match[1] == "topic" else device, template)
 
 
+def is_literal(template: str) -> bool:
+    """Return whether a template gives the same topic for every device."""
+    return not template.startswith("./") and _PLACEHOLDER.search(template) is None
+
+
 def parse_template(text: str) -> str:
     """Validate a topic template, and return it with a leading `./` replaced by `{topic}/`."""
     if "+" in text or "#" in text:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import ConfigDict, Field, PlainValidator, WithJsonSchema
@@ -145,6 +145,11 @@ class SnmpDevice(Device):
 
     def field_address(self) -> str:
         return self.index or ""
+
+    @classmethod
+    def fixed_addresses(cls, settings: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
+        oids = (str(tag.get("at")) for tag in settings["tags"].values())
+        return [(oid, "end it with .{index}") for oid in oids if oid.endswith(f".{settings.get('index')}")]
 
 
 def _is_low_alarm_above_range(tag: dict[str, Any]) -> bool:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Final, Protocol, runtime_checkable
 
 import msgspec
+
+NO_LINK: Final = "no running link has this address; enable or add a device there to end the pulse"
 
 
 class PulseEnd(msgspec.Struct, frozen=True, kw_only=True):

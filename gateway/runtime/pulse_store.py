@@ -14,7 +14,7 @@ from gateway.core.errors import StorageError
 from gateway.core.formatting import first_few
 from gateway.core.health.components import Component, ComponentKind, ComponentState
 from gateway.core.pair.duty import Duty, Output, OutputGate
-from gateway.core.pulses import PulseEnd, PulseSharing
+from gateway.core.pulses import NO_LINK, PulseEnd, PulseSharing
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
 
@@ -22,7 +22,6 @@ _log = logging.getLogger("gateway.links")
 
 _VERSION: Final = 1
 _NAMED: Final = 3  # outputs named in the alarm
-_NO_LINK: Final = "no running link has this address"
 _NO_MAJORITY: Final = "this gateway reaches no majority of its cluster, so it does not write"
 
 
@@ -46,7 +45,7 @@ class StoredPulses:
         except StorageError as error:
             self._read_error = f"{error}; check that no pulsed output is on, delete the file and restart"
             _log.error("cannot read the stored ends of pulses", extra={"reason": self._read_error})
-        self._overdue: Final = dict.fromkeys(self._ends, _NO_LINK)
+        self._overdue: Final = dict.fromkeys(self._ends, NO_LINK)
         self._gate: Final = gate
         self._sharing: PulseSharing | None = None
         self._drivers: Final[list[tuple[Callable[[], None], Callable[[], None]]]] = []
@@ -67,7 +66,7 @@ class StoredPulses:
             on_lost()
         self._overdue.clear()
         if self._gate is not None and self._gate.duty is not Duty.STANDBY:
-            reason = _NO_LINK if self._gate.allows(Output.WRITE) else _NO_MAJORITY
+            reason = NO_LINK if self._gate.allows(Output.WRITE) else _NO_MAJORITY
             self._overdue.update(dict.fromkeys(self._all(), reason))
         self.on_shared_change()
 

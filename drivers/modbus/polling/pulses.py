@@ -16,7 +16,7 @@ from gateway.aio.tasks.backoff import Backoff
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import Command, Outcome, RefusalCause
 from gateway.core.errors import StorageError
-from gateway.core.pulses import PulseEnd, PulseStore, SharedPulseStore
+from gateway.core.pulses import NO_LINK, PulseEnd, PulseStore, SharedPulseStore
 
 _log = logging.getLogger("drivers.modbus")
 
@@ -84,7 +84,7 @@ class Pulses:
             self._unwatch = None
         if (store := self._store) is not None:
             for end in store.ends_for(self._peer):
-                store.mark_overdue(end, "no running link has this address")
+                store.mark_overdue(end, NO_LINK)
 
     def retry_now(self) -> None:
         """Resend the overdue ends without waiting for their backoff."""

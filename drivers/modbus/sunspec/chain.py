@@ -75,9 +75,11 @@ class ChainReader:
                 return headers
             header = ModelHeader(words[0], start, words[1])
             if header.end > ADDRESS_COUNT:
-                raise ConfigError(
-                    f"found {header} with length {header.length}, expected it to end by hr:65535"
-                )
+                reason = f"found {header} with length {header.length}, expected it to end by hr:65535"
+                if len(headers) <= 1:  # only the common model precedes it
+                    raise ConfigError(reason)
+                remark(f"the chain stops without an end marker, so models may be missing: {reason}")
+                return headers
             if len(headers) == MODELS_MAX:
                 raise ConfigError(f"found more than {MODELS_MAX} models, expected an end marker")
             headers.append(header)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Annotated, ClassVar, Final, Literal
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any, ClassVar, Final, Literal
 from urllib.parse import urlsplit
 
 import msgspec
@@ -230,6 +230,11 @@ class OpcUaDevice(Device):
 
     def field_address(self) -> str:
         return "" if self.root is None else self.root.canonical()
+
+    @classmethod
+    def fixed_addresses(cls, settings: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
+        nodes = (str(tag.get("at", "/")) for tag in settings["tags"].values())
+        return [(node, "write it as a path from the root node") for node in nodes if not node.startswith("/")]
 
     def field_outputs(self, tag: Tag) -> Iterable[str]:
         addresses = [tag.field_output()]

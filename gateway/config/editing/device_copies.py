@@ -10,7 +10,7 @@ import msgspec
 from gateway.config.editing.document import EditError, Path, as_integer
 from gateway.config.editing.references import with_own_references
 from gateway.config.editing.series import count_up
-from gateway.config.editing.short_forms import Settings
+from gateway.config.editing.short_forms import Settings, merged
 from gateway.config.editing.uids import fresh_uid
 from gateway.config.editing.values import FormValues
 from gateway.config.editing.workspace import Workspace
@@ -125,7 +125,16 @@ class Original:
         for copy in copies:
             if owner := owners.get(tuple(map(str, copy.device.values()))):
                 raise EditError(f"the copy {copy.name} would have the address of {owner}: start at another")
+        if self._shares_peer(series):
+            self._refuse_fixed_addresses()
         return copies
+
+    def link_to_share(self, series: Series) -> Settings | None:
+        """Return the link that must replace the device's `host`, because its copies have the same one."""
+        if self._models is None or "host" not in self._written or not self._shares_peer(series):
+            return None
+        _check_names(self._workspace, "links", [self._name])
+        return self._models.link.implicit(self._workspace.kinds.implicit_driver, self._written["host"])
 
     def copies(self, series: Series) -> Iterator[tuple[Path, str, Settings]]:
         """Yield the path of the original, the name and the content of each new device and link."""
@@ -158,6 +167,28 @@ class Original:
         shared = {key: value for key, value in self._written.items() if key not in own}
         self._refuse_secret(self._path, shared)
         return with_own_references(shared, self._name, None)
+
+    @staticmethod
+    def _shares_peer(series: Series) -> bool:
+        """Return whether the copies have addresses of their own at the peer of their original."""
+        return bool(series.device) and not series.link and "host" not in series.device
+
+    def _refuse_fixed_addresses(self) -> None:
+        """Keep a copy from showing the values of its original, and from sending commands to it."""
+        if self._models is None:
+            return
+        template = self._workspace.value_at(("templates", str(self._written.get("use"))))
+        settings = merged(template, self._written)
+        written = settings["tags"] if isinstance(settings.get("tags"), dict) else {}
+        tags = {
+            name: merged(settings.get("defaults"), tag)
+            for name, tag in written.items()
+            if isinstance(tag, dict)
+        }
+        for address, advice in self._models.device.fixed_addresses(settings | {"tags": tags}):
+            raise EditError(
+                f"the copies would still use {format_value(address)} of {self._name}: first {advice}"
+            )
 
     def _neighbours(self, keys: Collection[str]) -> dict[tuple[str, ...], str]:
         """Return the devices whose address differs from this one's only in `keys`, by the values of those."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from pathlib import PurePath
 from typing import Final
 
@@ -31,6 +32,10 @@ class DeviceOperations:
         if self._tags > COPIED_TAGS_MAX:
             expected = f"at most {COPIED_TAGS_MAX}: save the device as a template first"
             raise EditError(f"found {self._tags} tags to copy, expected {expected}")
+        if (link := original.link_to_share(series)) is not None:  # it keeps the implicit link's name
+            self._add(("links", path[1]), link, beside=path)
+            self._replace_keys(path, {"host"}, "link", path[1])
+            original = Original(self._workspace, self._values, path)
         for source, name, content in original.copies(series):
             self._add((source[0], name), content, beside=source)
         return self.added[-1]
@@ -38,15 +43,19 @@ class DeviceOperations:
     def extract(self, path: Path, name: object) -> Path:
         """Move a device's tags and common settings into a new template, and return the template's path."""
         shared = Original(self._workspace, self._values, path).as_template(name)
+        self._replace_keys(path, shared, "use", name)
+        self._add(("templates", str(name)), shared, beside=path)
+        return self.added[-1]
+
+    def _replace_keys(self, path: Path, moved: Container[object], key: str, name: object) -> None:
+        """Replace keys of a device by a reference to the entry that has taken them over."""
         entry = self._section(self._workspace.locate(path)[0], "devices").find(path[1])
         assert entry is not None
         device = _changed_mapping(entry)
         for child in device.current():
-            if child.key in shared or child.key == "use":
+            if child.key in moved or child.key == key:
                 device.remove(child)
-        device.add("use", Leaf(str(name)))
-        self._add(("templates", str(name)), shared, beside=path)
-        return self.added[-1]
+        device.add(key, Leaf(str(name)))
 
     def _add(self, path: Path, content: Settings, *, beside: Path) -> None:
         """Add an entry in the directory of its source, so that its relative file names stay right."""

@@ -203,6 +203,15 @@ class Device(Model):
         """
         return {}
 
+    @classmethod
+    def fixed_addresses(cls, settings: Mapping[str, Any]) -> Iterable[tuple[str, str]]:  # noqa: ARG003 - used by subclasses
+        """Return the addresses that do not follow `address_keys`, each with advice on how to write it.
+
+        A copy would reach the original through them. `settings` includes the template, and is not validated,
+        but its `tags` is a mapping of mappings that include the defaults.
+        """
+        return ()
+
     @property
     def station_term(self) -> str:
         """The protocol's name for `station()`, for messages."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 import yaml
 
@@ -149,3 +151,41 @@ def test_a_template_leaves_its_device_as_it_was(tmp_path):
     for device, message in (("m1", "already uses"), ("z", "already exists")):
         with pytest.raises(EditError, match=message):
             edit(text, operation("extract", f"devices.{device}", "meter"))
+
+
+def test_a_copy_at_another_unit_shares_the_host_of_its_original(tmp_path):
+    site = (
+        "version: 1\ngateway: {name: gw}\ndevices:\n  m1: {host: 127.0.0.1, unit: 1, use: eastron-sdm120}\n"
+    )
+    before = load(tmp_path, site)
+    after = load(tmp_path, edit(site, copy(count=2, device={"unit": "2"})))
+    assert [(d.link, d.model.unit) for d in after.devices.values()] == [("m1", 1), ("m1", 2), ("m1", 3)]
+    assert after.links["m1"].model == before.links["m1"].model
+    assert "links" not in edit(site, copy(device={"host": "127.0.0.2"}))
+
+
+@pytest.mark.parametrize("is_template", [False, True])
+@pytest.mark.parametrize(
+    ("driver", "key", "keys", "fixed", "relative"),
+    [
+        ("mqtt", "topic", "tags: {a: {topic: [./x, '%s']}}", "stat/1", "stat/{topic}"),
+        ("mqtt", "topic", "tags: {a: {write: {topic: '%s'}}}", "cmnd/1", "./set"),
+        ("mqtt", "topic", "defaults: {topic: '%s'}, tags: {a: {}}", "stat/1", "stat/{device}"),
+        ("mqtt", "topic", "availability: [{topic: '%s'}]", "tele/1/LWT", "bridge/state"),
+        ("opcua", "root", "tags: {a: {at: '%s'}}", "ns=2;s=Press1.Speed", "/Speed"),
+        ("can", "node", "tags: {a: {at: '%s'}}", "0x181:0|8@1+", "0x6041/0"),
+        ("snmp", "index", "tags: {a: {at: '%s'}, b: {at: 1.3.6.0}}", "1.3.6.1", "1.3.6.{index}"),
+    ],
+)
+def test_a_copy_at_another_address_never_reaches_its_original(
+    driver, key, keys, fixed, relative, is_template
+):
+    def site(address):
+        text = f"links:\n  bus: {{driver: {driver}}}\n"
+        text += f"devices:\n  m1: {{link: bus, {key}: '1', {keys % address}}}\n"
+        return edit(text, operation("extract", "devices.m1", "t")) if is_template else text
+
+    with pytest.raises(EditError, match=re.escape(f"would still use '{fixed}'")):
+        edit(site(fixed), copy(device={key: "2"}))
+    assert "m2" in edit(site(relative), copy(device={key: "2"}))
+    assert "m2" in edit(site(fixed), copy(device={key: "2"}, link={"url": "other"}))

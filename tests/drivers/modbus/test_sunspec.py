@@ -158,6 +158,12 @@ def test_irregular_chains_are_reported():
         assert text in remarks
 
 
+def test_other_data_in_place_of_the_end_marker_ends_the_chain():
+    template, remarks = discovered(chain(model(103), [64999, 60000]))
+    assert "power" in template.tags
+    assert "without an end marker" in remarks
+
+
 @reaches("drivers.modbus.sunspec.chain.MODELS_MAX", "drivers.modbus.sunspec.discovery.TAGS_MAX")
 def test_failures_give_no_partial_map():
     for words, text in (

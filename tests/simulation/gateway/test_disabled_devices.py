@@ -162,3 +162,14 @@ def test_a_duration_is_a_scan_class_across_reloads(simulate):
             at_s for value in world.trace.values.values() if value.tag == "plc/a" for at_s in value.sent_s
         ]
         assert 15 <= sum(at_s > world.now_s() - 4 for at_s in reads) <= 17
+
+
+def test_a_message_that_was_queued_for_a_disabled_device_is_counted(simulate):
+    @simulate("plc", "cloud", "tool")
+    async def _(editor, world):
+        await editor.set("other", link="tool", topic="other", tags={"force": {"at": "force"}})
+        await editor.set("tool", enabled=False)
+        world.parts["tool"].session.add(Queued(b'{"force": 7}'))
+        await editor.steps("wait 3")
+        [link] = [link for link in (await world.get("/v1/status"))["links"] if link["name"] == "tool"]
+        assert link["counters"]["messages for no enabled device"] == 1
