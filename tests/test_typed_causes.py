@@ -10,78 +10,82 @@ import pytest
 import gateway
 
 ROOT = Path(gateway.__file__).parent.parent
-MESSAGE = r"(?:reason|refusal|trouble|problem|str\(error\))"
+MESSAGE = r"(?:reason|refusal|rejection(?:\.lower\(\))?|trouble|problem|found|error|error\[1\]|str\(error\))"
+COLLECTION = re.compile(r"by_reason|(?:\w*|device\.|self\.\w*)found")  # named like messages
 CANDIDATE = re.compile(
     rf"{MESSAGE}(?:\.(?:starts|ends)with| [=!]= )|(?: in |match\(|search\()[\w.]*{MESSAGE}(?!\w)"
 )
 
-# Existing cases. Add one only if a library, a peer or stored data supplies nothing but text.
-KNOWN = [
+# A library or the operating system supplies only text.
+LIBRARY = [
     "\"expected ',' or '}'\" in problem",
     "\"expected ':'\" in problem",
-    "'' not in by_reason",
     "'Received message larger' in reason",
     "'alled AE' in reason",
     "'alling AE' in reason",
     "'baud' in str(error)",
     "'host bits' in str(error)",
     "'host bits' in str(error)",
-    "'in use' in str(error)",
     "'mapping values are not allowed' in problem",
-    "LOST_STATE_REASON in reason",
-    "UNKNOWN_REQUEST in str(error)",
+    "_LINE.search(str(error))",
+    "_NOT_SENT not in reason",
+    "_OFFENDING_VALUE.search(str(error))",
+    "_UNDEFINED.fullmatch(error.found)",
+    "code in reason",
+    "code in reason",
+    "os.strerror(errno.ENOENT) in error",
+    "problem.startswith('did not find expected')",
+    "sign in str(error)",
+]
+# etcd, NATS and InfluxDB distinguish these errors only by their text.
+FOREIGN_PEER = [
     "_AUTHORIZATION_VIOLATION in reason",
     "_BLAMES_COLUMN.search(reason)",
     "_BUSY not in reason",
     "_FULL in reason",
     "_FUTURE in error.reason",
     "_LEASE_EXISTS not in error.reason",
-    "_LINE.search(str(error))",
-    "_NOT_INCLUDED.match(reason)",
-    "_NOT_SENT not in reason",
-    "_OFFENDING_VALUE.search(str(error))",
     "_TOO_MANY_OPERATIONS in reason",
+    "text in reason",
+]
+# Released versions send or store only the text, so these texts must not change.
+OLDER_RELEASE = [
+    "LOST_STATE_REASON in reason",
+    "NUMBER_IN_USE in reason",
+    "OTHER_RULES in reason",
+    "UNKNOWN_REQUEST in str(error)",
+    "_NOT_INCLUDED.match(reason)",
+    "f'{LOCKED}{AGENT_WRITES}' in error",
+    "reason.startswith('by ')",
+    "reason.startswith('nothing at ')",
+    "reason.startswith((OTHER_CLUSTER, _OTHER_NAME))",
+    "reason.startswith(ROLLING_BACK)",
+    "response.refusal.startswith(_unknown_action(request.action))",
+    "update.reason.startswith((NO_DISK_SPACE, CLOCK_IS_BEHIND))",
+]
+# A plug-in supplies the text, through a released interface that has no field for the cause.
+PLUG_IN = [
+    "'too large' in rejection.lower()",
+    "_MISSING.match(found)",
+    'error[1].startswith("no \'")',
+]
+# No cause is derived: a user's test case expects the text, or a message avoids repeating itself.
+ABOUT_THE_TEXT = [
+    "case.refused not in output.error",
     "case.refused not in reason",
     "case.refused not in str(error)",
     "case.refused not in str(error)",
-    "code in reason",
-    "code in reason",
-    "error.reason.startswith('nothing at ')",
     "failed.reason.startswith(target)",
-    "note in ack.reason",
-    "problem == \"unknown key 'scan'\"",
-    "problem == f\"unknown key '{key}'\"",
-    "problem.startswith('did not find expected')",
-    "reason.startswith((OTHER_CLUSTER, _OTHER_NAME))",
-    "reason.startswith(BY_PEER)",
-    "reason.startswith(BY_PEER)",
-    "reason.startswith(BY_PEER)",
-    "reason.startswith(BY_PEER)",
-    "reason.startswith(BY_PEER)",
-    "reason.startswith(ROLLING_BACK)",
-    "reason.startswith(_CLOSED)",
-    "reason.startswith(_CLOSED)",
-    "reason.startswith(f'{task.name}:')",
-    "response.refusal.startswith(_unknown_action(request.action))",
-    "rollout.reason.startswith('by ')",
-    "self.health.reason.startswith('the outstation reports:')",
-    "self.health.reason.startswith(step.description)",
-    "self.reason.startswith('connected, but ')",
-    "sign in str(error)",
-    "str(error) != last_error",
-    "str(error) != reason",
-    "str(error) != self._certificate_error",
-    "str(error) != self._failure",
-    "str(error) != self._last_error",
-    "str(error) != self._last_poison",
-    "str(error) != self._setup_error",
-    "str(error).startswith('nothing at ')",
-    "str(error).startswith('nothing at ')",
+    "finding.rule not in finding.found",
     "target in result.reason",
     "text in facts.reason",
-    "text in reason",
-    "update.reason.startswith((NO_DISK_SPACE, CLOCK_IS_BEHIND))",
 ]
+# Configuration errors reach the editor and the masking of secrets as lines. Do not add to this list.
+UNTYPED = [
+    "_ERROR.fullmatch(error)",
+    "_UNMATCHED.fullmatch(fault.found)",
+]
+KNOWN = LIBRARY + FOREIGN_PEER + OLDER_RELEASE + PLUG_IN + ABOUT_THE_TEXT + UNTYPED
 
 
 def is_message(node):
@@ -95,10 +99,12 @@ def reads_text(node):
         case ast.Call(func=ast.Attribute(attr="search" | "match" | "fullmatch"), args=[subject]):
             return is_message(subject)
         case ast.Compare(ops=[ast.In() | ast.NotIn()], comparators=[subject]):
-            return is_message(subject)
+            return is_message(subject) and not COLLECTION.fullmatch(ast.unparse(subject))
         case ast.Compare(left=subject, ops=[ast.Eq() | ast.NotEq()], comparators=[other]):
-            is_text = re.match(r"""f?['"]..""", ast.unparse(other))
-            return is_message(subject) and (is_text or isinstance(subject, ast.Call))
+            # A comparison with a variable only detects a repeated message, whatever its wording.
+            text = ast.unparse(other)
+            is_constant = text.isupper() and isinstance(subject, ast.Call)
+            return is_message(subject) and (re.match(r"""f?['"]..""", text) or is_constant)
     return False
 
 

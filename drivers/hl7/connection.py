@@ -24,7 +24,8 @@ from drivers.hl7.wire.message import prepare_for_sending
 from gateway.aio.endpoint import STOPPING
 from gateway.aio.tasks.cancellation import CancelledAfterStoring
 from gateway.aio.tasks.detached_worker import DetachedWorker
-from gateway.aio.transport.pump import CLOSED_BY_PEER, Pump
+from gateway.aio.transport.close_cause import CloseCause
+from gateway.aio.transport.pump import Pump
 from gateway.core.clock import Clock
 from gateway.core.document_transport import (
     AcknowledgementMatch,
@@ -221,7 +222,7 @@ class ReceiverConnection:
             await self._send_and_wait(exchange)
         elif pump.lost.done():
             # A receiver that closes with unread data resets the connection instead.
-            if not trusts_silence or pump.lost.result() != CLOSED_BY_PEER:
+            if not trusts_silence or pump.close_cause is not CloseCause.PEER_CLOSED:
                 raise LinkError(
                     f"{self._model.receiver}: {pump.lost.result()} before the acknowledgement arrived"
                 )
@@ -356,14 +357,14 @@ class ReceiverConnection:
         if ack.is_positive or not is_addressed_to(header, uses.application):
             self._ignore(ack)
         else:  # the earlier acknowledgement may have been lost
-            self._assign(as_ambiguous(ack))
+            self._assign(ack, is_ambiguous=True)
 
-    def _assign(self, ack: Ack) -> None:
+    def _assign(self, ack: Ack, *, is_ambiguous: bool = False) -> None:
         exchange = self._exchange
         if ack.is_final:
             self._is_commit_only = False
         is_shared = bool(self._shared.get(ack.control_id)) and ack.code.startswith("A")
-        if is_shared and not ack.is_positive:
+        if (is_ambiguous or is_shared) and not ack.is_positive:
             ack = as_ambiguous(ack)
         is_taken = exchange is not None and exchange.record_ack(ack)
         if is_shared or not is_taken:

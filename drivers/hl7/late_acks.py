@@ -20,8 +20,6 @@ def rejection_reason_of(ack: Ack) -> str | None:
 def as_ambiguous(ack: Ack) -> Ack:
     """Add a note to the reason that the rejection may be meant for another message."""
     note = "possibly for another message with the same control ID"
-    if note in ack.reason:
-        return ack
     return ack._replace(reason=f"{ack.reason}; {note}" if ack.reason else note)
 
 

@@ -125,7 +125,7 @@ def _describe_silence(
     """Describe a request without a usable response. The received bytes are not quoted."""
     line = ", the wiring and `serial`" if link.transport in SERIAL else " and `transport`"
     if isinstance(event, Mismatched):
-        if event.found.startswith("transaction id"):
+        if event.has_wrong_id:
             return "the response has a wrong transaction identifier: set ignore_transaction_id: true"
         if not event.is_misshapen:
             return f"the response to {unit} came from {event.found.partition(',')[0]}: check the unit id"

@@ -12,8 +12,9 @@ import msgspec
 from drivers.text.lines import Line, LineSession
 from drivers.text.link_plan import LinkPlan
 from drivers.text.models import TextLink
-from gateway.aio.endpoint import STOPPING, Endpoint, Opener, pause
+from gateway.aio.endpoint import Endpoint, Opener, pause
 from gateway.aio.link_report import link_report
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.serial import SerialOpener
 from gateway.aio.transport.tcp import TcpOpener
 from gateway.core import quality as q
@@ -64,7 +65,7 @@ class TextDriver:
         self._parts = parts
         self._sink: Final = sink
         self._clock: Final = clock
-        self._session: Final = LineSession(link, self._on_lines, self._on_lost)
+        self._session: Final = LineSession(link, self._on_lines, self._on_closed)
         self._endpoint: Final = Endpoint(
             name, make_opener(link, clock), clock=clock, backoff=backoff_of(link.reconnect)
         )
@@ -188,9 +189,11 @@ class TextDriver:
                 self._held.append((line, self._now()))
                 self._release()
 
+    def _on_closed(self, reason: str) -> None:
+        if self._endpoint.close_cause is not CloseCause.STOPPING:
+            self._on_lost(reason)
+
     def _on_lost(self, reason: str) -> None:
-        if reason == STOPPING:
-            return
         self._lost_reason = reason
         for device in self._devices.values():
             device.lost_reason = reason

@@ -10,6 +10,7 @@ from typing import Final, Protocol
 from gateway.aio.link_log import LinkLog
 from gateway.aio.tasks.backoff import Backoff
 from gateway.aio.tasks.waiting import wait_at_most
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.pump import Owner, Pump, Traffic, explain, unsent_level
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -93,6 +94,7 @@ class Endpoint:
         self.traffic: Final = Traffic()
         self.state = LinkState.DOWN
         self.last_error = ""
+        self.close_cause = CloseCause.OTHER  # why the last connection or attempt ended
         self._opener: Final = opener
         self._clock = clock
         self._open_timeout_s = open_timeout_s
@@ -123,7 +125,7 @@ class Endpoint:
     @property
     def reason_down(self) -> str:
         """The human-readable reason why the link is down; never empty."""
-        if self.last_error == STOPPING:
+        if self.close_cause is CloseCause.STOPPING:
             return "the gateway is closing the link to stop or to apply a new configuration"
         return self.last_error or "the link is not open yet"
 
@@ -179,10 +181,10 @@ class Endpoint:
         if self._pump is not None:
             self._pump.resume_reading()
 
-    def drop(self, reason: str) -> None:
+    def drop(self, reason: str, cause: CloseCause = CloseCause.OTHER) -> None:
         """Close the current connection; a new one is made after the backoff."""
         if self._pump is not None:
-            self._pump.drop(reason)
+            self._pump.drop(reason, cause)
 
     def reopen(self, when: Reopen, *, made_progress: bool = False) -> bool:
         """Mark the close as expected. The owner calls this from its link-down callback.
@@ -245,7 +247,7 @@ class Endpoint:
             self._reopen = None
             try:
                 if self._pump is not None:
-                    await self._pump.close(STOPPING, timeout_s=_CLOSE_TIMEOUT_S)
+                    await self._pump.close(STOPPING, timeout_s=_CLOSE_TIMEOUT_S, cause=CloseCause.STOPPING)
             finally:
                 self._pump = None
                 self.state = LinkState.DOWN
@@ -279,7 +281,7 @@ class Endpoint:
         reason = await asyncio.shield(pump.lost)
         self._pump = None
         if self._reopen is None:
-            self._record_down(self.last_error or reason)
+            self._record_down(self.last_error or reason, pump.close_cause)
         if pump.error is not None:
             raise pump.error
         return opened_ns
@@ -302,14 +304,15 @@ class Endpoint:
         self._futile = self._futile + 1 if is_brief else 0
         self.state = LinkState.DOWN
         self.last_error = reason
+        self.close_cause = CloseCause.OTHER if self._pump is None else self._pump.close_cause
 
     def _adopt(self, pump: Pump) -> None:
         self._pump, self._opened_ns = pump, self._clock.monotonic_ns()
         self._reopen = None
 
-    def _record_down(self, reason: str) -> None:
+    def _record_down(self, reason: str, cause: CloseCause = CloseCause.OTHER) -> None:
         self._pump = None
         self._reopen = None
         self.state = LinkState.DOWN
-        self.last_error = reason
+        self.last_error, self.close_cause = reason, cause
         self._log.down(reason)

@@ -183,6 +183,14 @@ class ErrorBody(msgspec.Struct, frozen=True):
     error: str
 
 
+def is_unknown_path(reason: str) -> bool:
+    """Return whether an `ErrorBody.error` means that the gateway does not serve the path.
+
+    Released gateways distinguish this from a missing item only by the text, so the text must not change.
+    """
+    return reason.startswith("nothing at ")
+
+
 class Response(msgspec.Struct, frozen=True):
     """An HTTP response: status code, body, content type and headers."""
 

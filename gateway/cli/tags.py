@@ -100,7 +100,7 @@ def _fetch_values(url: str, tags: Sequence[str]) -> TagValues:
         try:
             return client.get(f"{VALUES_PATH}?{urlencode({'tag': tags}, doseq=True)}", TagValues)
         except GatewayStatusError as error:
-            if error.reason.startswith("nothing at "):
+            if error.is_not_served:
                 raise GatewayError(_EARLIER_RELEASE) from None
             if error.code == HTTPStatus.BAD_REQUEST:
                 raise GatewayError(error.reason) from None
@@ -199,7 +199,7 @@ def _send(fields: dict[str, str], state: Path | None) -> WriteResult:
             raise SystemExit(EXIT_UNREACHABLE) from None
         reason = "the gateway stopped responding"
     except ControlRequestError as error:
-        if error.code == HTTPStatus.METHOD_NOT_ALLOWED or str(error).startswith("nothing at "):
+        if error.is_not_served:
             raise GatewayError(_EARLIER_RELEASE) from None
         if error.code < HTTPStatus.INTERNAL_SERVER_ERROR:
             raise

@@ -14,9 +14,9 @@ from gateway.aio.server.listener import Connection, EvictionPolicy, Limits, List
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.aio.transport.pump import Pump
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.membership.admission import LOST_STATE_REASON
 from gateway.cluster.membership.state_loss import StateLossCheck
 from gateway.cluster.wire.frames import ClientHello, ClientRequest, Condition, Hello, Reply
+from gateway.cluster.wire.origins import LOST_STATE_REASON
 from gateway.cluster.wire.sessions import Event, Received, Receiver, RequestsReceived, SnapshotReceived
 from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError

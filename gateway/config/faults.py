@@ -59,6 +59,12 @@ _EXPECTED_BY_ERROR_TYPE: Final = {
 ErrorEntry = tuple[FilePosition, str, str]  # position, found, expected
 
 
+class UnknownKeyEntry(ErrorEntry):
+    """The entry for a key that a model does not have."""
+
+    key: str
+
+
 class Collector:
     """Collects all errors and warnings of one validation run."""
 
@@ -321,16 +327,12 @@ def _unknown_key(model: type[Model], node: Node, path: tuple[PathPart, ...]) -> 
         )
     # an unquoted comma split the value, as in {expr: max(a, b)}
     if not _KEY.fullmatch(key) and is_null([*walk(node, path)][-1]):
-        return (
-            position,
-            f"unknown key '{clip(key)}'",
-            "quotes around text that contains a comma inside braces",
-        )
-    return (
-        position,
-        f"unknown key '{clip(key)}'",
-        unknown_key_expected(key, sorted(_fields(model, path[:-1]))),
-    )
+        expected = "quotes around text that contains a comma inside braces"
+    else:
+        expected = unknown_key_expected(key, sorted(_fields(model, path[:-1])))
+    entry = UnknownKeyEntry((position, f"unknown key '{clip(key)}'", expected))
+    entry.key = key
+    return entry
 
 
 def unknown_key_expected(key: str, valid_keys: Iterable[str]) -> str:

@@ -76,6 +76,7 @@ class LinkReport(msgspec.Struct, frozen=True, kw_only=True):
     devices: Collection[DeviceReport] = ()
     listener: ListenerLoad | None = None  # connection load, for a server that accepts connections
     is_passive: bool = False  # its devices send when they choose, so waiting for one (`unknown`) is no fault
+    is_unresponsive: bool = False  # it is not up because no values arrive over its open connection
 
     @property
     def is_up(self) -> bool:

@@ -42,6 +42,10 @@ class LinkError(GatewayError):
     """A link cannot be opened or was lost. It is opened again; until then its points are bad/comm-lost."""
 
 
+class PortInUseError(OSError):
+    """Another process has opened the serial port."""
+
+
 class RemoteProtocolError(GatewayError):
     """The peer violated its protocol. The link is closed and opened again."""
 

@@ -20,7 +20,7 @@ async def show_fleet(page_request: PageRequest) -> dict[str, Any]:
     """Return the fleet page's data: roll-outs, versions, and the gateways that match the filter."""
     from gateway.fleet.agent.views import EXPIRY_WARNING_S  # imported lazily: only needed in a fleet
     from gateway.fleet.condition_text import format_condition
-    from gateway.fleet.server.views import GatewayView
+    from gateway.fleet.server.views import GatewayView, is_by_operator
 
     parameters = page_request.request.query_params
     find, attention = parameters.get("find", "")[:200], "attention" in parameters
@@ -38,6 +38,7 @@ async def show_fleet(page_request: PageRequest) -> dict[str, Any]:
         "duration": duration,
         "size": size,
         "fleet": fleet,
+        "is_by_operator": is_by_operator,
         "trouble": error,
         "find": find,
         "attention": attention,

@@ -12,7 +12,7 @@ import msgspec
 
 from gateway.aio.control_socket import SOCKET
 from gateway.aio.http.blocking import REQUEST_ERRORS, describe
-from gateway.api.request import ErrorBody
+from gateway.api.request import ErrorBody, is_unknown_path
 from gateway.core.errors import GatewayError
 from gateway.terminal.http_client import SocketConnection, default_state_dir
 from gateway.terminal.locate import describe_search
@@ -36,6 +36,8 @@ class ControlRequestError(GatewayError):
     def __init__(self, code: int, reason: str) -> None:
         super().__init__(reason)
         self.code: Final = code
+        # A gateway responds with 405 to a change of a resource that it does not serve.
+        self.is_not_served: Final = code == HTTPStatus.METHOD_NOT_ALLOWED or is_unknown_path(reason)
 
 
 def call(

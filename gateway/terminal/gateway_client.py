@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.aio.http.blocking import REQUEST_ERRORS, Reply, describe
 from gateway.api.lines import PATH as LINES_PATH
-from gateway.api.request import ErrorBody
+from gateway.api.request import ErrorBody, is_unknown_path
 from gateway.core.errors import GatewayError, LinkError
 from gateway.pipeline.views.network_links import LineList
 from gateway.pipeline.views.source import Frames, Health, Points, Status
@@ -28,6 +28,7 @@ class GatewayStatusError(NotAGatewayError):
         super().__init__(f"{what}: HTTP status {code}, expected 200: {reason}")
         self.code: Final = code
         self.reason: Final = reason
+        self.is_not_served: Final = is_unknown_path(reason)
 
 
 class GatewayClient:

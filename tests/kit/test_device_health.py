@@ -17,25 +17,27 @@ DEMOTE = Demote(after=3, retry="30s")  # type: ignore[call-arg]  # as users writ
 def test_device_is_demoted_after_consecutive_failures() -> None:
     device = DeviceHealth("a", demote=DEMOTE)
     assert device.state == "unknown"
-    assert not device.answered()
+    assert not device.record_response()
     assert device.state == "ok"
-    assert [device.failed("no answer", at * S) for at in (1, 2)] == [False, False]
-    device.answered()
+    assert [device.record_failure("no answer", at * S) for at in (1, 2)] == [False, False]
+    device.record_response()
     assert device.state == "degraded", "the caller must clear the reason after recovery"
-    assert [device.failed("no answer", at * S) for at in (3, 4, 5)] == [False, False, True]
+    assert [device.record_failure("no answer", at * S) for at in (3, 4, 5)] == [False, False, True]
     assert (device.state, device.reason, device.failure_count) == ("demoted", "no answer", 5)
-    assert device.is_left_alone(35 * S - 1)
-    assert not device.is_left_alone(35 * S)
-    assert device.failed("no answer", 36 * S), "one more is enough"
-    assert device.is_left_alone(40 * S)
-    assert device.answered()
-    assert not device.is_left_alone(40 * S)
+    assert device.is_backing_off(35 * S - 1)
+    assert not device.is_backing_off(35 * S)
+    assert device.record_failure("no answer", 36 * S), "one more is enough"
+    assert device.is_backing_off(40 * S)
+    assert device.record_response()
+    assert not device.is_backing_off(40 * S)
 
 
 def test_concurrent_requests_count_as_one_failure() -> None:
     device = DeviceHealth("a", demote=DEMOTE)
-    assert not any(device.failed("no answer", (10 + number) * S, sent_ns=9 * S) for number in range(5))
-    assert (device.failures_in_row, device.failure_count) == (1, 5)
+    assert not any(
+        device.record_failure("no answer", (10 + number) * S, sent_ns=9 * S) for number in range(5)
+    )
+    assert (device.consecutive_failures, device.failure_count) == (1, 5)
 
 
 def test_unresponsive_devices_get_a_limited_share_of_the_line() -> None:
@@ -43,20 +45,32 @@ def test_unresponsive_devices_get_a_limited_share_of_the_line() -> None:
     devices = [DeviceHealth(name, demote=DEMOTE, line=line, silence_ns=2 * S) for name in "abc"]
     for device in devices:
         device.demote(0)
-    assert [device.asked_again_ns for device in devices] == [
+    assert [device.retry_at_ns for device in devices] == [
         count * UNRESPONSIVE_SHARE * 2 * S for count in (1, 2, 3)
     ]
     devices[0].demote(0, took_ns=S // 100)
-    assert devices[0].asked_again_ns == UNREACHABLE_RETRY_NS, (
-        "an intermediary reports the failure immediately"
-    )
+    assert devices[0].retry_at_ns == UNREACHABLE_RETRY_NS, "an intermediary reports the failure immediately"
 
 
 def test_device_that_never_responded_while_others_do_is_absent() -> None:
     for drops_absent in (True, False):
         line = SharedLinkState(drops_absent=drops_absent)
         present, absent = (DeviceHealth(name, demote=DEMOTE, line=line) for name in "ab")
-        assert not absent.failed("no answer", 0), "no device has responded yet"
-        present.answered()
-        assert absent.failed("no answer", S) is drops_absent
-        assert not present.failed("no answer", S)
+        assert not absent.record_failure("no answer", 0), "no device has responded yet"
+        present.record_response()
+        assert absent.record_failure("no answer", S) is drops_absent
+        assert not present.record_failure("no answer", S)
+
+
+def test_problem_is_cleared_only_by_its_own_cause() -> None:
+    device = DeviceHealth("a")
+    device.set_problem("poll", "clock: rejected")
+    assert not device.clear_problem("clock")
+    assert device.clear_problem("poll")
+    assert device.reason == ""
+    assert not device.clear_problem("poll")
+
+    device.set_problem("poll", "rejected")
+    device.record_failure("timeout", 0)
+    assert not device.clear_problem("poll")
+    assert device.reason == "timeout"

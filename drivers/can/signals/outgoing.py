@@ -19,7 +19,7 @@ from drivers.can.signals.lookup import message_named, signal_named
 from drivers.can.wire.frame import format_identifier
 from gateway.config.parsing.scalars import choice
 from gateway.config.site import DeviceSpec, TagSpec
-from gateway.core.errors import PathPart, Problem
+from gateway.core.errors import PathPart, Problem, split_found_expected
 
 _PGN: Final = re.compile(r"pgn\s*:\s*(?:0x([0-9a-f]{1,5})|([0-9]{1,6}))", re.IGNORECASE)
 
@@ -104,8 +104,7 @@ def plan_start_values(
 
 def problem_of(path: tuple[PathPart, ...], error: ValueError) -> Problem:
     """Convert an encoding error, which has the form "found X, expected Y", to a problem."""
-    found, _, expected = str(error).removeprefix("found ").partition(", expected ")
-    return Problem(path, found, expected)
+    return Problem(path, *split_found_expected(error))
 
 
 def _declared_data(message: Message, declaration: Declaration, problems: list[Problem]) -> bytes | None:

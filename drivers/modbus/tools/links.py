@@ -10,7 +10,7 @@ import msgspec
 from drivers.modbus.link import SERIAL, ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
 from gateway.aio.clock import SystemClock
-from gateway.core.errors import LinkError
+from gateway.core.errors import LinkError, PortInUseError
 from gateway.kit.link_keys import open_tls
 from gateway.kit.probe.links import link_of_config, link_of_options
 
@@ -46,7 +46,7 @@ def link_from_options(options: dict[str, Any]) -> ToolLink:
 
 def with_port_advice(error: LinkError, wire: ToolLink) -> LinkError:
     """Return `error`, with advice added if the serial port is in use, possibly by a running gateway."""
-    if wire.is_serial and "in use" in str(error):
+    if isinstance(error.__cause__, PortInUseError):
         return LinkError(
             f"{error}\nOnly one process can open a serial port. If a running gateway has it, stop the "
             f"gateway first (systemctl stop edge-gateway), or view its traffic: gateway frames {wire.name}"

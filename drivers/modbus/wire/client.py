@@ -58,6 +58,7 @@ class Mismatched(msgspec.Struct, frozen=True, gc=False):
     expected: str
     received_ns: int
     is_misshapen: bool = False  # the unit is correct, and the response certainly belongs to this request
+    has_wrong_id: bool = False  # only the transaction identifier is wrong
 
 
 class TimedOut(msgspec.Struct, frozen=True, gc=False):
@@ -338,7 +339,8 @@ class ClientSession:
                 events.append(TimedOut(token, number not in unsent))
             else:
                 self.counters.mismatched += 1
-                events.append(Mismatched(token, f"transaction id {wrong_id}", _same_id(number), now_ns))
+                found = f"transaction id {wrong_id}"
+                events.append(Mismatched(token, found, _same_id(number), now_ns, has_wrong_id=True))
             self.may_mismatch = self._ignores_transaction
             self._quarantine_id(number)
             if self.frames.until_ns:

@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol
 
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.aio.tasks.pacing import SLICE_NS
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.closing import wait_flushed
 from gateway.aio.transport.ip_bytes import ip_bytes
 from gateway.core.bounded import Bound, Level
@@ -71,7 +72,10 @@ class Owner(Protocol):
         ...
 
     def link_down(self, reason: str) -> None:
-        """Handle the loss of the link. The events of `session.lost` follow."""
+        """Handle the loss of the link. The events of `session.lost` follow.
+
+        `reason` is for display. To decide what to do, use `close_cause` of the `Endpoint` or `Pump`.
+        """
         ...
 
 
@@ -130,6 +134,7 @@ class Pump(Receiver):
         connection is dropped instead of written to.
         """
         self.lost: asyncio.Future[str] = loop.create_future()
+        self.close_cause = CloseCause.OTHER  # set before `ending` and `link_down` are called
         self.error: Exception | None = None
         self._owner = owner
         self._session = owner.session
@@ -199,9 +204,9 @@ class Pump(Receiver):
             if not self._is_gathering:
                 self._continue_reading()
 
-    def drop(self, reason: str) -> None:
+    def drop(self, reason: str, cause: CloseCause = CloseCause.OTHER) -> None:
         """Close the link at once because of `reason`."""
-        self._reason = self._reason or reason
+        self._set_reason(reason, cause)
         if self._transport is not None:
             self._transport.abort()
 
@@ -212,7 +217,9 @@ class Pump(Receiver):
         self.drop(reason)
         self.connection_lost(None)  # uvloop does not call this for a connection that was only just made
 
-    async def close(self, reason: str, *, timeout_s: float, promptly: bool = False) -> None:
+    async def close(
+        self, reason: str, *, timeout_s: float, promptly: bool = False, cause: CloseCause = CloseCause.OTHER
+    ) -> None:
         """Flush the session's queued data and close. Abort if that takes longer than `timeout_s`.
 
         With `promptly`, do not wait for a peer that has stopped reading, or for its part of the TLS shutdown.
@@ -221,7 +228,7 @@ class Pump(Receiver):
             return
         self._owner.link_closing()
         self._flush()
-        self._reason = self._reason or reason
+        self._set_reason(reason, cause)
         transport = self._transport
         if transport is not None:
             # A second call, or one after the peer's close_notify, would detach asyncio's TLS transport.
@@ -354,7 +361,7 @@ class Pump(Receiver):
             is_tls = transport.get_extra_info("ssl_object") is not None
             if on_half_closed() and not is_tls:
                 return True
-        self._reason = self._reason or reason
+        self._set_reason(reason, CloseCause.PEER_CLOSED)
         return False
 
     def pause_writing(self) -> None:
@@ -374,6 +381,8 @@ class Pump(Receiver):
             self._traffic.ip_bytes += ip_bytes(self._socket)
             self._socket.close()
             self._socket = None
+        if not self._reason and not self.lost.done():
+            self.close_cause = CloseCause.from_error(exc)
         reason = self._reason or (explain(exc) if exc else "closed")
         if self._transport is not None:  # otherwise the owner was never notified of this connection
             self._transport = None
@@ -384,6 +393,13 @@ class Pump(Receiver):
             self.lost.set_result(reason)
 
     # Internal methods
+
+    def _set_reason(self, reason: str, cause: CloseCause) -> None:
+        """Record why the connection ends. The first reason is kept."""
+        if not self._reason:
+            self._reason = reason
+            if self._transport is not None:  # otherwise the cause of the loss is already recorded
+                self.close_cause = cause
 
     def _continue_reading(self) -> None:
         self._is_gathering = False

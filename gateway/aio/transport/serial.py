@@ -24,10 +24,12 @@ from gateway.aio.transport.rs485 import Rs485
 from gateway.aio.transport.serial_transport import SerialTransport
 from gateway.config.permissions import group_name, is_container, user_name
 from gateway.core.clock import Clock
+from gateway.core.errors import PortInUseError
 from gateway.core.serial_line import SerialLine
 
 BY_ID: Final = Path("/dev/serial/by-id")
 PORTS_SHOWN_MAX: Final = 8
+_IN_USE: Final = frozenset({errno.EBUSY, errno.EAGAIN})
 # half a bit in an 11-bit character is 4.5 %, which must also cover the peer's error
 _BAUD_TOLERANCE: Final = 0.03
 _TCGETS2: Final = 0x802C542A  # asm-generic/ioctls.h with struct termios2 of 44 bytes
@@ -105,7 +107,8 @@ class SerialOpener:
         try:
             port = _open_exclusive(device, self._line)
         except (OSError, termios.error, ValueError) as error:
-            raise OSError(explain(error, self._port, self._line)) from error
+            error_type = PortInUseError if _errno_of(error) in _IN_USE else OSError
+            raise error_type(explain(error, self._port, self._line)) from error
         try:
             _check_line(port.fileno(), self._line)
             if self._marks_errors:
@@ -207,7 +210,7 @@ def explain(error: Exception, path: str, line: SerialLine) -> str:
         return f"no such port: {path} ({_describe_ports()})"
     if number in {errno.EACCES, errno.EPERM}:
         return _explain_permission_error(path)
-    if number in {errno.EBUSY, errno.EAGAIN}:
+    if number in _IN_USE:
         return f"the port is in use{_describe_holder(path)}"
     if number in {errno.ENOTDIR, errno.EISDIR, errno.ENOTTY} or not Path(path).is_char_device():
         return f"{path} is not a serial port"

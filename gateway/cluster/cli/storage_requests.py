@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from gateway.api.management.wire import SitesState, SiteState
 
 TIMEOUT_S: Final = 45.0  # longer than the gateway waits for the service, so that its error is shown
-# the status that a gateway returns for a change to a resource that it does not serve
-_NOT_SERVED: Final = 405
 PATH: Final = "/sites"
 _NO_SECTION: Final = "this gateway has no other sites: its configuration has no `sites` section"
 
@@ -35,7 +33,7 @@ def request_storage(
     try:
         return call(method, f"/v1{path}", state, fields, timeout_s=TIMEOUT_S)
     except ControlRequestError as error:
-        if error.code == _NOT_SERVED or str(error).startswith("nothing at "):
+        if error.is_not_served:
             raise GatewayError(missing) from None
         raise
 

@@ -16,15 +16,12 @@ import msgspec
 
 from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.membership.state_loss import StateLostError
-from gateway.cluster.wire.origins import is_foreign_rejection
+from gateway.cluster.wire.origins import RejectionCause
 
 FIRST_START_WAIT_S: Final = 10.0  # time to wait for the other members before participating for the first time
 RESTART_WAIT_S: Final = 1.0  # time to wait after a restart, when the local state appears to be intact
 # additional time to wait for the handshake of a member that has rejected this one for lost state
 REJECTION_WAIT_S: Final = 5.0
-LOST_STATE_REASON: Final = (
-    "has forgotten what it promised"  # other members search rejection reasons for this text
-)
 
 
 class Advice(msgspec.Struct, frozen=True):
@@ -62,8 +59,9 @@ class Admission:
 
         `rejections` has the reason of every member that rejects this one.
         """
-        self._foreign = {node for node, reason in rejections.items() if is_foreign_rejection(reason)}
-        self._rejecting = {node for node, reason in rejections.items() if LOST_STATE_REASON in reason}
+        causes = {node: RejectionCause.parse(reason) for node, reason in rejections.items()}
+        self._foreign = {node for node, cause in causes.items() if cause.is_foreign}
+        self._rejecting = {node for node, cause in causes.items() if cause is RejectionCause.LOST_STATE}
         self._changed.set()
 
     def end(self) -> None:

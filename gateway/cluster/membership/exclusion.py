@@ -14,7 +14,7 @@ from typing import Final
 
 from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.membership.admission import Advice
-from gateway.cluster.wire.origins import NUMBER_IN_USE, is_foreign_rejection
+from gateway.cluster.wire.origins import RejectionCause
 
 _log = logging.getLogger("gateway.cluster")
 
@@ -38,12 +38,12 @@ class Exclusion:
         foreign = {
             node: rejections[node]
             for node in sorted(voters)
-            if is_foreign_rejection(rejections.get(node, ""))
+            if RejectionCause.parse(rejections.get(node, "")).is_foreign
         }
         spare = (len(voters) - 1) // (3 if self._is_byzantine else 2)
         reason = ""
         if len(foreign) > spare:
-            is_used = any(NUMBER_IN_USE in rejection for rejection in foreign.values())
+            is_used = RejectionCause.FOREIGN_NUMBER_IN_USE in map(RejectionCause.parse, foreign.values())
             details = "; ".join(
                 f"member {node} rejects it: {rejection}" for node, rejection in foreign.items()
             )

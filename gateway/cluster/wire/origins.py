@@ -6,6 +6,7 @@ forms the new cluster while an old member still runs, and a restored minority ca
 
 from __future__ import annotations
 
+import enum
 import hashlib
 from typing import Final
 
@@ -15,6 +16,7 @@ from gateway.cluster.wire.runs import Seen, describe_lost_state
 # The rejected member recognises these texts in `Welcome.refusal`: do not change them.
 OTHER_CLUSTER: Final = "it belongs to another cluster with this name"
 NUMBER_IN_USE: Final = "which has a member with this number"
+LOST_STATE_REASON: Final = "has forgotten what it promised"
 _OTHER_NAME: Final = "found cluster "
 
 
@@ -49,6 +51,22 @@ def foreign_rejection(*, is_restored: bool, is_number_used: bool) -> str:
     return f"{OTHER_CLUSTER} ({kind}){f', {NUMBER_IN_USE}' if is_number_used else ''}"
 
 
-def is_foreign_rejection(reason: str) -> bool:
-    """Return whether a rejection comes from a member of another cluster, with this name or another one."""
-    return reason.startswith((OTHER_CLUSTER, _OTHER_NAME))
+class RejectionCause(enum.Enum):
+    """Why another member rejects this one."""
+
+    FOREIGN = enum.auto()  # it belongs to another cluster, with this name or another one
+    FOREIGN_NUMBER_IN_USE = enum.auto()  # that cluster also has a member with this member's number
+    LOST_STATE = enum.auto()
+    OTHER = enum.auto()
+
+    @classmethod
+    def parse(cls, reason: str) -> RejectionCause:
+        """Return the cause of a `Welcome.refusal`. The released protocol carries only its text."""
+        if reason.startswith((OTHER_CLUSTER, _OTHER_NAME)):
+            return cls.FOREIGN_NUMBER_IN_USE if NUMBER_IN_USE in reason else cls.FOREIGN
+        return cls.LOST_STATE if LOST_STATE_REASON in reason else cls.OTHER
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether the rejection comes from a member of another cluster."""
+        return self in {RejectionCause.FOREIGN, RejectionCause.FOREIGN_NUMBER_IN_USE}

@@ -275,6 +275,8 @@ def _summary(view: FleetView, *, is_all: bool) -> Iterator[str]:
 
 
 def _rollout_lines(rollout: RolloutView) -> Iterator[str]:
+    from gateway.fleet.server.views import is_by_operator
+
     yield (
         f"roll-out {rollout.number}: {rollout.kind} {rollout.name} {rollout.version}, "
         f"to {', '.join(rollout.groups)}"
@@ -293,7 +295,7 @@ def _rollout_lines(rollout: RolloutView) -> Iterator[str]:
     if len(rollout.stages) > 1 and rollout.state in {"running", "pausing", "stopped"}:
         parts.append(f"stage {rollout.stage} of {len(rollout.stages)} ({', then '.join(rollout.stages)})")
     yield f"  {', '.join(parts)}"
-    separator = " " if rollout.reason.startswith("by ") else ": "
+    separator = " " if is_by_operator(rollout.reason) else ": "
     yield (
         f"  {rollout.state}{separator}{_one_line(rollout.reason)}" if rollout.reason else f"  {rollout.state}"
     )

@@ -53,6 +53,11 @@ class RolloutView(msgspec.Struct, frozen=True, kw_only=True):
     is_recalled: bool = False  # its rollback is in force, even if it is replaced
 
 
+def is_by_operator(reason: str) -> bool:
+    """Return whether a user stopped or rolled back a roll-out. Released servers store only the reason."""
+    return reason.startswith("by ")
+
+
 class AwaitingApproval(msgspec.Struct, frozen=True, kw_only=True):
     """A roll-out that has one signature and is not published until a second person has signed it."""
 

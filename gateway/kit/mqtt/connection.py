@@ -9,7 +9,6 @@ from typing import Final
 
 from gateway.aio.endpoint import Endpoint, Reopen, RestoredWhen
 from gateway.aio.tasks.waiting import wait_at_most
-from gateway.aio.transport.pump import CLOSED_BY_PEER
 from gateway.config.site import LinkSpec
 from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S, Clock
@@ -36,7 +35,6 @@ _STABLE_NS: Final = 60 * NS_PER_S
 _SLOW_PACKET_NS: Final = 30 * NS_PER_S  # each byte resets the keep-alive, so it cannot detect this
 _SHORT_CONNECTIONS: Final = 3  # closed by the broker in a row, before a duplicate client id is suspected
 WARNING_NS: Final = 600 * NS_PER_S  # how long the status shows a past incident
-_CLOSED: Final = (CLOSED_BY_PEER, "connection reset by peer", "connection closed by peer")
 TOO_SLOW: Final = "connected, but a message takes more than 30 s to arrive: check the network link"
 _SESSION_LOST: Final = (
     "the broker has lost the session, so messages may be missing: enable its persistence, or raise "
@@ -190,12 +188,12 @@ class BrokerConnection:
             self._closed.set()
             self.endpoint.reopen(Reopen.ON_DEMAND)  # an expected close is not logged
         elif accepted_ns is None:
-            if reason.startswith(_CLOSED):
+            if self.endpoint.close_cause.is_by_peer:
                 needs = "a client certificate" if self.model.url.is_tls else f"{self.model.url.tls_scheme}://"
                 reason += f" before the broker responded: it may require {needs}; see its log"
         elif self._clock.monotonic_ns() - accepted_ns >= _STABLE_NS:
             self._short_connections = 0
-        elif reason.startswith(_CLOSED):
+        elif self.endpoint.close_cause.is_by_peer:
             self._short_connections += 1
             if self._short_connections >= _SHORT_CONNECTIONS:
                 reason = self._takeover_advice()

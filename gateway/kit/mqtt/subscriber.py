@@ -217,7 +217,9 @@ class Subscriber:
             )
             report = msgspec.structs.replace(report, state=LinkState.CONNECTING, reason=reason)
         elif report.is_up and connection.slow_ns is not None:
-            report = msgspec.structs.replace(report, state=LinkState.DOWN, reason=TOO_SLOW)
+            report = msgspec.structs.replace(
+                report, state=LinkState.DOWN, reason=TOO_SLOW, is_unresponsive=True
+            )
         elif not (report.is_up or report.connects or self._endpoint.last_error):  # its files are being read
             report = msgspec.structs.replace(report, state=LinkState.CONNECTING)
         warnings = [*connection.warnings(), warning]

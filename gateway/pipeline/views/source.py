@@ -111,7 +111,16 @@ class LinkStatus(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_disconnected(self) -> bool:
         """Whether the link is down because it has no connection, rather than because no device responds."""
-        return self.state == "down" and not self.reason.startswith("connected, but ")
+        return self.state == "down"
+
+
+class UnresponsiveLinkStatus(LinkStatus, frozen=True):
+    """The status of a link whose open connection delivers no values. It is encoded like any `LinkStatus`."""
+
+    @property
+    def is_disconnected(self) -> bool:
+        """Always false."""
+        return False
 
 
 class LimitStatus(msgspec.Struct, frozen=True):

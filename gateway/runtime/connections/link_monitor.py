@@ -27,7 +27,7 @@ from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import Compiled, Link
 from gateway.pipeline.status.late_scans import LateScans, watch_late_scans
 from gateway.pipeline.status.reports import Reports
-from gateway.pipeline.views.source import DeviceStatus, LinkStatus
+from gateway.pipeline.views.source import DeviceStatus, LinkStatus, UnresponsiveLinkStatus
 from gateway.runtime.connections.failed_driver import ClosedDriver
 from gateway.runtime.connections.link_components import link_component
 from gateway.runtime.connections.link_state import effective_report, lost_devices
@@ -183,7 +183,8 @@ class LinkMonitor(Part):
             report.wire,
             "stopped" if isinstance(link.driver, ClosedDriver) else report.state.value,
         )
-        return LinkStatus(
+        status_type = UnresponsiveLinkStatus if report.is_unresponsive else LinkStatus
+        return status_type(
             name=name,
             driver=link.spec.driver,
             peer=report.address,

@@ -55,4 +55,6 @@ def lost_devices(report: LinkReport, layouts: Iterable[Layout], image: Image) ->
 
 
 def _with_state(report: LinkReport, state: LinkState, *reasons: str) -> LinkReport:
-    return msgspec.structs.replace(report, state=state, reason=": ".join(filter(None, reasons)))
+    return msgspec.structs.replace(
+        report, state=state, reason=": ".join(filter(None, reasons)), is_unresponsive=True
+    )

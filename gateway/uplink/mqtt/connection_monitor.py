@@ -6,12 +6,12 @@ import logging
 from typing import Final
 
 from gateway.aio.endpoint import Endpoint, Reopen
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.core.clock import Clock
 from gateway.kit.mqtt.advice import SAME_CLIENT_ID, explain
 from gateway.kit.mqtt.wire.events import ConnectRejected, Disconnected, Event, NoResponse
 from gateway.kit.mqtt.wire.reasons import ReasonCode
 from gateway.kit.mqtt.wire.session import ClientSession
-from gateway.uplink.mqtt.hangups import BY_PEER
 
 _log = logging.getLogger("gateway.uplink")
 
@@ -76,7 +76,7 @@ class ConnectionMonitor:
             self.refusal, self._is_unstable = "", False
             _log.info("connection to the broker is now stable", extra={"uplink": self._uplink})
 
-    def lost(self, reason: str, *, is_explained: bool = False, has_forbidden: bool = False) -> None:
+    def lost(self, cause: CloseCause, *, is_explained: bool = False, has_forbidden: bool = False) -> None:
         """Handle a lost connection.
 
         In MQTT 3.1.1, closing it is a broker's only way to report an error (§4.8).
@@ -86,7 +86,7 @@ class ConnectionMonitor:
         each further one costs connections, and the allowed topics wait meanwhile.
         """
         if self._accepted_ns is None:
-            self._unanswered_links = self._unanswered_links + 1 if reason.startswith(BY_PEER) else 0
+            self._unanswered_links = self._unanswered_links + 1 if cause.is_by_peer else 0
             if self._unanswered_links >= UNANSWERED_CONNECTIONS_MAX and not self.refusal:
                 self.refusal = self._unanswered
                 self._log_rejection(self._unanswered)
@@ -97,7 +97,7 @@ class ConnectionMonitor:
             if has_forbidden and self._immediate_reconnects < IMMEDIATE_RECONNECTS_MAX:
                 self._immediate_reconnects += 1
                 self._endpoint.reopen(Reopen.AT_ONCE, made_progress=True)
-        if is_explained or lived_ns >= STABLE_NS or not reason.startswith(BY_PEER):
+        if is_explained or lived_ns >= STABLE_NS or not cause.is_by_peer:
             self._short_links = 0
             return
         self._short_links += 1
@@ -124,7 +124,7 @@ class ConnectionMonitor:
                 return
             if event.reason == ReasonCode.SESSION_TAKEN_OVER:
                 self._report_unstable(explanation)
-            self._endpoint.drop(f"broker disconnects: {explanation}")
+            self._endpoint.drop(f"broker disconnects: {explanation}", CloseCause.PEER_DISCONNECTED)
         elif isinstance(event, NoResponse):
             waited_s = event.waited_ns / 1e9
             self._endpoint.drop(f"broker not responding: no {event.expected} within {waited_s:.0f} s")

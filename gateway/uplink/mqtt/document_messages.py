@@ -7,9 +7,10 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.core.errors import LinkError
 from gateway.kit.mqtt.wire.session import ClientSession
-from gateway.uplink.mqtt.hangups import BY_PEER, REJECTED_AFTER
+from gateway.uplink.mqtt.hangups import REJECTED_AFTER
 
 
 class DocumentMessage:
@@ -60,7 +61,7 @@ class DocumentMessages:
             self._waiting.popleft()
         return True
 
-    def link_down(self, reason: str, session: ClientSession) -> None:
+    def link_down(self, reason: str, cause: CloseCause, session: ClientSession) -> None:
         """Withdraw unacknowledged documents. In MQTT 3.1.1 a broker rejects a message by disconnecting."""
         for packet_id, entry in session.unacknowledged().items():
             message = entry[0]
@@ -70,7 +71,7 @@ class DocumentMessages:
             content = message.topic, message.payload
             self._disconnects = self._disconnects + 1 if content == self._suspect else 1
             self._suspect = content
-            if reason.startswith(BY_PEER) and self._disconnects >= REJECTED_AFTER:
+            if cause.is_by_peer and self._disconnects >= REJECTED_AFTER:
                 self._suspect = None
                 message.complete("the broker closes the connection each time it receives this message")
             else:

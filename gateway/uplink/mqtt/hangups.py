@@ -11,8 +11,6 @@ from gateway.kit.mqtt.wire.outgoing import Entry
 K = TypeVar("K")
 
 REJECTED_AFTER: Final = 3  # times that the broker hung up while this message alone was in flight
-BY_PEER: Final = ("closed by peer", "connection reset", "connection closed by peer", "broker disconnects")
-"""Prefixes of the reasons passed to `link_down` when the broker closed the connection."""
 HANG_UP: Final = "the broker closes the connection each time it receives this message"
 STABLE_NS: Final = 60 * NS_PER_S  # a connection of this age ends a series of hang-ups
 QUIET_NS: Final = 10 * NS_PER_S  # the search ends after this long without progress

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.core.clock import Clock
 from gateway.kit.mqtt.wire.events import Rejected, TooLarge
 from gateway.kit.mqtt.wire.outgoing import REPEATED, Entry
@@ -15,7 +16,7 @@ from gateway.kit.mqtt.wire.reasons import ReasonCode, describe
 from gateway.kit.mqtt.wire.session import ClientSession
 from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection, RejectionScope
 from gateway.uplink.mqtt.document_messages import DocumentMessage
-from gateway.uplink.mqtt.hangups import BY_PEER, HANG_UP, Denials, Hangups
+from gateway.uplink.mqtt.hangups import HANG_UP, Denials, Hangups
 from gateway.uplink.mqtt.record_sender import RecordSender
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 
@@ -99,12 +100,12 @@ class RejectionHandler:
             if rejection is not None:
                 self._deny_internal(topic, rejection)
 
-    def lost(self, reason: str) -> bool:
+    def lost(self, cause: CloseCause) -> bool:
         """Handle the end of a connection.
 
         Return whether a subscription or message is assumed to be its cause.
         """
-        if not reason.startswith(BY_PEER):
+        if not cause.is_by_peer:
             return False
         session, hangups, now_ns = self._session, self.hangups, self._clock.monotonic_ns()
         messages = session.publishes()

@@ -325,11 +325,10 @@ class MqttUplink:
 
     def link_down(self, reason: str) -> None:
         """Handle a lost connection. Records accumulate in the journal until the next one."""
-        is_explained = self._is_connected and self._rejections.lost(reason)
-        self._documents.link_down(reason, self.session)
-        self._monitor.lost(
-            reason, is_explained=is_explained, has_forbidden=self._hangups.has_identified_cause
-        )
+        cause = self.endpoint.close_cause
+        is_explained = self._is_connected and self._rejections.lost(cause)
+        self._documents.link_down(reason, cause, self.session)
+        self._monitor.lost(cause, is_explained=is_explained, has_forbidden=self._hangups.has_identified_cause)
         self._is_connected = False
         self._feed.offline()
         for reply in [reply for reply in self._messages.replies if reply[0].startswith(METHOD_RESPONSES)]:

@@ -39,7 +39,6 @@ from gateway.pipeline.flow.rejected import RejectedStore
 from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, UplinkFeed, UplinkReport
 from gateway.uplink.mqtt.broker import build_report
 from gateway.uplink.mqtt.connection_monitor import ConnectionMonitor
-from gateway.uplink.mqtt.hangups import BY_PEER
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.rate_limiter import RateLimiter
 from gateway.uplink.send_scheduler import SendScheduler
@@ -304,9 +303,10 @@ class SparkplugUplink:
         elif self._is_v5:  # the window is full, so let the broker publish the will
             self.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
 
-    def link_down(self, reason: str) -> None:
+    def link_down(self, reason: str) -> None:  # noqa: ARG002 - the endpoint logs it
         """Handle a lost connection. Unconfirmed records are later resent from the journal."""
-        now_ns, is_hang_up = self._clock.monotonic_ns(), self._is_accepted and reason.startswith(BY_PEER)
+        cause = self.endpoint.close_cause
+        now_ns, is_hang_up = self._clock.monotonic_ns(), self._is_accepted and cause.is_by_peer
         self._is_accepted = False
         if self._echoes is not None and self._echoes.refusal:  # only an echo ends it
             self._subscriptions.restore_optional()
@@ -314,7 +314,7 @@ class SparkplugUplink:
         is_explained |= self._forbidden.lost(now_ns, is_hang_up=is_hang_up and not is_explained)
         is_explained |= self._sender.has_sent_death and not self.rejection_reason
         self._sender.has_sent_death = False
-        self._monitor.lost(reason, is_explained=is_explained, has_forbidden=bool(self._publisher.forbidden))
+        self._monitor.lost(cause, is_explained=is_explained, has_forbidden=bool(self._publisher.forbidden))
         if self._echoes is not None:
             self._echoes.clear()
         self._feed.offline()

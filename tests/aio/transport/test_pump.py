@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.pump import Pump, Traffic
 from tests.aio.memory import LoopClock, Wire
 from tests.aio.scripted_session import RecordingOwner
@@ -66,6 +67,29 @@ def test_owner_gets_link_down_before_pending_requests_fail() -> None:
         assert await pump.lost == "connection reset by peer"
 
     assert run_pump(script).events == ["up", ("down", "connection reset by peer"), "failed 1", "failed 2"]
+
+
+@pytest.mark.parametrize(
+    ("end", "cause"),
+    [
+        (lambda _pump, wire: wire.close_by_peer(), CloseCause.PEER_CLOSED),
+        (lambda _pump, wire: wire.reset(), CloseCause.PEER_RESET),
+        (lambda pump, _wire: pump.drop("closed by peer"), CloseCause.OTHER),
+        (lambda pump, wire: (pump.drop("timeout"), wire.close_by_peer()), CloseCause.OTHER),
+        (lambda pump, _wire: pump.drop("bye", CloseCause.PEER_DISCONNECTED), CloseCause.PEER_DISCONNECTED),
+    ],
+)
+def test_first_close_cause_is_known_in_link_down_and_is_kept(end, cause) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
+        seen = []
+        owner.react = lambda _event: seen.append(pump.close_cause)
+        end(pump, wire)
+        await pump.lost
+        pump.abandon("too late")
+        assert seen == [cause]
+        assert pump.close_cause is cause
+
+    run_pump(script)
 
 
 def test_writing_pauses_while_the_peer_is_stalled_and_then_resumes() -> None:

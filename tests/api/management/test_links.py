@@ -14,7 +14,7 @@ from gateway.api.management.router import Router
 from gateway.api.request import Caller, Request
 from gateway.core.quality import GOOD
 from gateway.core.role import Role
-from gateway.pipeline.views.source import DeviceStatus, LinkStatus
+from gateway.pipeline.views.source import DeviceStatus, UnresponsiveLinkStatus
 from tests.aio.memory import LoopClock
 from tests.support.virtual_time import run
 
@@ -52,7 +52,7 @@ class FakeLink:
 
     def status(self) -> SimpleNamespace:
         device = DeviceStatus(name="oven", state="demoted", reason=REASON, failures_total=self.failures)
-        link = LinkStatus(
+        link = UnresponsiveLinkStatus(
             name="plc",
             driver="modbus",
             peer="plc:502",

@@ -4,11 +4,11 @@ import pytest
 
 from gateway.core import quality as q
 from gateway.pipeline.status.tag_advice import QualityCause, TagFacts, advice_for, cause_of
-from gateway.pipeline.views.source import LinkStatus
+from gateway.pipeline.views.source import LinkStatus, UnresponsiveLinkStatus
 
 
-def facts(quality, state="up", reason="", **more):
-    link = LinkStatus(name="plc", driver="any", peer="", state=state, reason=reason)
+def facts(quality, state="up", status_type=LinkStatus, **more):
+    link = status_type(name="plc", driver="any", peer="", state=state)
     return TagFacts(quality=q.parse(quality), link=link, **more)
 
 
@@ -23,8 +23,8 @@ def test_every_reason_has_a_cause_and_every_cause_has_advice():
 @pytest.mark.parametrize(
     ("given", "cause"),
     [
-        (facts("bad/comm-lost", "down", "connection refused"), "no_connection"),
-        (facts("bad/comm-lost", "down", "connected, but no device responds"), "no_response"),
+        (facts("bad/comm-lost", "down"), "no_connection"),
+        (facts("bad/comm-lost", "down", UnresponsiveLinkStatus), "no_response"),
         (facts("bad/not-yet-read", "stopped"), "link_stopped"),
         (facts("bad/not-yet-read", is_polled=False), "no_message"),
         (facts("bad/blocked"), "overridden_in_device"),

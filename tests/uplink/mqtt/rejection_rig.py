@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.kit.mqtt.wire.session import ClientSession
@@ -35,6 +36,7 @@ class FakeEndpoint:
 
     address = "broker:1883"
     unsent_bytes = 0
+    close_cause = CloseCause.OTHER
 
     def __init__(self) -> None:
         self.dropped: list[str] = []
@@ -45,7 +47,7 @@ class FakeEndpoint:
 
     def gather(self, for_s: float) -> None: ...
 
-    def drop(self, reason: str) -> None:
+    def drop(self, reason: str, cause: CloseCause = CloseCause.OTHER) -> None:
         self.dropped.append(reason)
 
     def mark_established(self) -> None: ...

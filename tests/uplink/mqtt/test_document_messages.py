@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.core.errors import LinkError
 from gateway.uplink.mqtt.hangups import REJECTED_AFTER
 from gateway.uplink.mqtt.uplink import MqttUplink
@@ -114,6 +115,7 @@ def test_document_that_always_makes_the_broker_disconnect_is_rejected() -> None:
         for number in range(1, REJECTED_AFTER + 1):
             task = await start_publishing(uplink)
             assert len(sent(uplink)) == 1
+            uplink.endpoint.close_cause = CloseCause.PEER_CLOSED
             uplink.link_down("closed by peer")
             uplink.session.lost(now_ns())
             if number < REJECTED_AFTER:

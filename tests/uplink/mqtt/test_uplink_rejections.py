@@ -7,6 +7,7 @@ import logging
 
 import pytest
 
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.uplink.mqtt.uplink import REPLIES_MAX
 from tests.support.virtual_time import now_ns, run
 from tests.uplink.mqtt.rejection_rig import (
@@ -98,6 +99,7 @@ def test_port_that_always_closes_before_connack_gets_tls_advice() -> None:
         for _ in range(2):
             assert uplink.rejection_reason == "", "once may be chance"
             uplink.link_up()
+            uplink.endpoint.close_cause = CloseCause.PEER_RESET
             uplink.link_down("connection reset by peer")
             uplink.session.lost(now_ns())
         assert "the port requires TLS (mqtts://)" in uplink.rejection_reason

@@ -186,11 +186,7 @@ def _compile_tag(spec: TagSpec, source: str, expressions: _DeviceExpressions) ->
     try:
         expression = _compile_cached(source, KIND_OF[raw_type])
     except ExpressionError as error:
-        more = (
-            "; only a tag without an address can refer to other tags"
-            if error.found.startswith("the name ")
-            else ""
-        )
+        more = "; only a tag without an address can refer to other tags" if error.unknown_name else ""
         expressions.problems.append(Problem((*spec.path, "expr"), error.found, error.expected + more))
         return
     if not _is_compatible(expression.kind, result_type):

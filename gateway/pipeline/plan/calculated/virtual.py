@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -180,10 +179,10 @@ def _type_named(error: ExpressionError, device: str, site: Site) -> ValueType | 
     """Return the type of the tag named in an error if expressions do not support that
     type, otherwise None.
     """
-    named = re.match("the name '([^']+)'", error.found)
-    if named is None:
+    name = error.unknown_name
+    if not name:
         return None
-    owner, _, tag = (named[1] if "/" in named[1] else f"{device}/{named[1]}").partition("/")
+    owner, _, tag = (name if "/" in name else f"{device}/{name}").partition("/")
     spec = site.devices[owner].tags.get(tag) if owner in site.devices else None
     return None if spec is None or spec.point.type in KIND_OF else spec.point.type
 

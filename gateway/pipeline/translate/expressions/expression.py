@@ -80,7 +80,8 @@ KIND_OF: Final = {
 class ExpressionError(ValueError):
     """An invalid expression, described by `found` and `expected`. `position` counts characters from 1."""
 
-    def __init__(self, found: str, expected: str, *, position: int) -> None:
+    def __init__(self, found: str, expected: str, *, position: int, unknown_name: str = "") -> None:
+        self.unknown_name = unknown_name  # set if the error is a name that cannot be resolved
         self.found = f"{found} at character {position}"
         self.expected = expected
         self.position = position
@@ -336,7 +337,12 @@ class _Checker:
             self._reject(node, self._quote_source(node), "numbers, names, operators and functions")
         if kind is None:
             near = did_you_mean(name.id, self._name_kinds)
-            self._reject(node, f"the name {name.id[:40]!r}", f"one of {', '.join(self._name_kinds)}{near}")
+            self._reject(
+                node,
+                f"the name {name.id[:40]!r}",
+                f"one of {', '.join(self._name_kinds)}{near}",
+                unknown_name=name.id,
+            )
         self.used.add(name.id)
         if isinstance(kind, Kind):
             return kind
@@ -461,9 +467,9 @@ class _Checker:
         text = ast.get_source_segment(self._source, node) or type(node).__name__
         return repr(truncate(text, 40))
 
-    def _reject(self, node: ast.expr, actual: str, expected: str) -> NoReturn:
+    def _reject(self, node: ast.expr, actual: str, expected: str, *, unknown_name: str = "") -> NoReturn:
         before = self._source.encode()[: node.col_offset].decode(errors="replace")
-        raise ExpressionError(actual, expected, position=len(before) + 1)
+        raise ExpressionError(actual, expected, position=len(before) + 1, unknown_name=unknown_name)
 
 
 def _is_zero(node: ast.expr) -> bool:

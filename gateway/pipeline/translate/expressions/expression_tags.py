@@ -160,6 +160,7 @@ class _TagRewriter:
             self._restore_names(description),
             self._restore_names(error.expected),
             position=min(position, len(self._source) + 1),
+            unknown_name=self._restore_names(error.unknown_name),
         )
 
     def _restore_names(self, text: str) -> str:
@@ -218,7 +219,7 @@ class _TagRewriter:
             expected = f"spaces around the operators: {' '.join(parts)!r}"
         else:
             expected = f"device/tag, or a tag of {self._device}{did_you_mean(full, self._kinds)}"
-        raise ExpressionError(f"the name {name[:80]!r}", expected, position=start + 1)
+        raise ExpressionError(f"the name {name[:80]!r}", expected, position=start + 1, unknown_name=name)
 
     def _is_operand(self, part: str) -> bool:
         """Return whether a part of an unknown name would be a valid operand or operator by itself."""

@@ -190,8 +190,8 @@ class Coordinator:
             await retry_until_response(copy, lambda: self.decisions.close(write, is_done=False))
         self.decisions.announce(write)
         if errors:
-            text = f"nothing was written: {'; '.join(errors)}"
-            raise WriteDeniedError(text) if OTHER_RULES in text else GatewayError(text)
+            reason = f"nothing was written: {'; '.join(errors)}"
+            raise WriteDeniedError(reason) if OTHER_RULES in reason else GatewayError(reason)
         if is_done or copy.get(WRITE_REQUESTS + name) is None:
             return ""
         return locks[0] if locks else "a concurrent write changed the keys"
