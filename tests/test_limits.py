@@ -87,7 +87,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.kit.commit_acknowledger.CommitAcknowledger._pending": (
         "limited by how much a device sends without acknowledgement"
     ),
-    "gateway.kit.backpressure_buffer.HeldBack._items": "the `most` argument, a Bound of each driver",
+    "gateway.kit.backpressure_buffer.BackpressureBuffer._items": "`capacity`, a Bound of each driver",
     "drivers.modbus.wire.line_server_session.LineServerSession._slots": "QUEUED_MAX for a connection",
     "drivers.can.wire.j1939.sending.Sender._waiting": "WAITING_MAX command messages",
     "drivers.iec104.serving.event_encoder.EventEncoder._ready": "the unacknowledged events of one session",

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import pytest
 
 from gateway.core.point import Layout, Point, ValueType
-from gateway.kit.backpressure_buffer import STORAGE_CHECK_NS, HeldBack
+from gateway.kit.backpressure_buffer import STORAGE_CHECK_NS, BackpressureBuffer
 from gateway.kit.commit_acknowledger import CommitAcknowledger
 from gateway.kit.event_batcher import EventBatcher
 from gateway.kit.lost_values import LostValues
@@ -55,7 +55,7 @@ def test_only_committed_batches_are_acknowledged_in_order() -> None:
 def test_events_are_buffered_in_order_while_storage_is_blocked(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     sink = RecordingSink()
-    buffer: HeldBack[int] = HeldBack("line", sink, most=3)
+    buffer: BackpressureBuffer[int] = BackpressureBuffer("line", sink, capacity=3)
     assert not buffer.must_wait()
     sink.blocked = True
     assert buffer.must_wait()
@@ -91,7 +91,7 @@ def test_loss_is_reported_once_and_only_if_nothing_was_received() -> None:
         lost.expect(device, 2 * S)
     lost.expect(dead, 3 * S)
     assert lost.deadline_ns == 2 * S, "the first time stays"
-    lost.heard(alive)
+    lost.cancel_loss(alive)
     assert not lost.on_deadline(S)
     sink.blocked = True
     assert not lost.on_deadline(2 * S)
@@ -102,7 +102,7 @@ def test_loss_is_reported_once_and_only_if_nothing_was_received() -> None:
     assert lost.deadline_ns is None
     lost.expect(dead, 4 * S)
     assert lost.deadline_ns is None, "the loss was already reported"
-    lost.heard(dead)
+    lost.cancel_loss(dead)
     lost.expect(dead, 5 * S)
     assert lost.on_deadline(5 * S)
     assert len(sink.batches) == 2

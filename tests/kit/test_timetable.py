@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from gateway.kit.parse_error_log import LINES_MAX, SPAN_NS, NotUnderstood
+from gateway.kit.parse_error_log import LINES_MAX, SPAN_NS, ParseErrorLog
 from gateway.kit.ranges import format_ranges, ranges_of
 from gateway.kit.timetable import Timetable
 from gateway.kit.unmapped_points import NAMED_MAX, UnmappedPoints
@@ -69,20 +69,20 @@ def test_period_can_be_aligned_to_the_wall_clock() -> None:
 
 def test_unparsable_frames_do_not_flood_the_log(caplog: pytest.LogCaptureFixture) -> None:
     clock = Clock()
-    log = NotUnderstood(logging.getLogger("test"), clock=clock, link="line")
+    log = ParseErrorLog(logging.getLogger("test"), clock=clock, link="line")
     for number in range(50):
-        log.tell("too short", bytes([number]), {"device": "rtu"})
+        log.record("too short", bytes([number]), {"device": "rtu"})
     assert len(caplog.records) == LINES_MAX
     first, last = caplog.records[0], caplog.records[-1]
     facts = {"link": "line", "device": "rtu", "reason": "too short", "octets": "00", "count": 1}
     assert facts.items() <= vars(first).items()
     assert vars(last)["next"] == "further errors are only counted for a few minutes"
     clock.now_ns = SPAN_NS
-    log.tell("too short", bytes(300), is_lost=False)
+    log.record("too short", bytes(300), is_lost=False)
     assert vars(caplog.records[-1])["octets"].endswith("00 and 44 more")
     assert caplog.records[-1].message == "cannot parse frame: the rest of it is used"
     for kind in (200, 200, 201):
-        log.tell("unknown type", b"", once=kind)
+        log.record("unknown type", b"", once=kind)
     assert (len(caplog.records), log.count) == (LINES_MAX + 3, 54)
 
 
