@@ -8,18 +8,19 @@ from gateway.aio.openers import stream_opener
 from gateway.aio.server.listener import Listener
 from gateway.aio.tasks.backoff import Backoff
 from gateway.aio.tls import TlsFiles
+from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.serial import SerialOpener
 from gateway.aio.transport.tcp import TcpOpener
 from gateway.aio.transport.udp import UdpOpener
 from gateway.config.document_models import DestinationModel, SourceModel
 from gateway.config.draft import Draft, DraftDevice, DraftTag
-from gateway.config.keys.links import Demote, Device, Link
 from gateway.config.keys.reconnect import Reconnect
-from gateway.config.keys.servers import Exposed, Exposure, ServerLink
 from gateway.config.keys.web_client import WebClientKeys
 from gateway.config.kinds import DocumentModels, DriverModels, ServerModels
 from gateway.config.model import Model
 from gateway.config.secret_marks import NotSecret, Secret, SecretEntries, SecretInUrl
+from gateway.config.section_models.links import Demote, Device, Link
+from gateway.config.section_models.servers import Exposed, Exposure, ServerLink
 from gateway.config.site import DeviceSpec, ExposedPoint, LinkSpec, ScanClass, Site
 from gateway.config.tag import Tag
 from gateway.config.tags.device_tags import per_template
@@ -231,7 +232,8 @@ __all__ = [
     "Action", "AdaptingDriver", "AdaptingLink", "AdaptingServer", "AddDevices", "AddressingCases",
     "ArchivedContent", "ArchivedDocument", "Backoff", "BackpressureBuffer", "Batch", "BatchCause",
     "BatchKind", "BoardFirmware", "BrowsePage", "BrowseParameter", "BrowseQuery", "BrowseTarget", "Browser",
-    "Candidate", "CaseCodec", "CertificateUse", "Claim", "ClientConnection", "Clock", "Column", "Command",
+    "Candidate", "CaseCodec", "CertificateUse", "Claim", "ClientConnection", "Clock", "CloseCause",
+    "Column", "Command",
     "CommandExecutor", "CommandResult", "CommandService", "CommandSlots", "CommandTarget",
     "CommitAcknowledger", "CommittingDestination", "CompileLink", "CompileServer", "CompiledLink",
     "CompiledServer", "ConcurrentLink", "ConditionalDriver", "ConfigError", "ConfirmationFollows",
