@@ -7,8 +7,9 @@ import pytest
 from tests.support.source_files import sources
 
 SIMULATED = re.compile(
-    r"gateway/(runtime|pipeline|change|client|uplink|features/(alarms|records))/|gateway/api/http"
-    r"|gateway/aio/(backoff|blocking_call|detached_worker|dns_lookup|endpoint|listener|pacing|tcp|threads)"
+    r"gateway/(runtime|pipeline|change|kit|uplink|features/(alarms|records))/|gateway/api/(web/)?http"
+    r"|gateway/aio/(\w+/)?(backoff|blocking_call|detached_worker|dns_lookup"
+    r"|endpoint|listener|pacing|tcp|threads)"
     r"|drivers/(modbus|iec104|dnp3|mqtt|opcua|sparkplug|memory)/"
 )
 COMMANDS = re.compile(r"/(tools|cli|simulate|connection_test|explain|cases|dry_run)\b")

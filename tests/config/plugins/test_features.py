@@ -15,7 +15,10 @@ def declaring(arguments):
 
 def test_the_list_has_every_shipped_feature_with_its_sections():
     modules = [*ROOT.glob("gateway/*/feature.py"), *ROOT.glob("gateway/features/*/feature.py")]
-    packages = {".".join(path.parent.relative_to(ROOT).parts) for path in modules} - {"gateway.core"}
+    packages = {".".join(path.parent.relative_to(ROOT).parts) for path in modules} - {
+        "gateway.core",
+        "gateway.kit",
+    }
     assert packages == set(SHIPPED_FEATURES)
     assert not features().unusable
     assert {feature.package: set(feature.declared.sections) for feature in features().usable} == {

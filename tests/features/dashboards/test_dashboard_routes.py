@@ -10,7 +10,7 @@ import pytest
 
 from gateway.core.identity import Identities, Uids
 from gateway.features.dashboards.api import DASHBOARDS_MAX, VIEWS_MAX
-from gateway.features.dashboards.model import ALARM_LISTS_MAX, NAME_MAX, WIDGETS_MAX
+from gateway.features.dashboards.model import ALARM_LISTS_MAX, BARS_MAX, NAME_MAX, WIDGETS_MAX
 from tests.features.dashboards.dashboard_rig import DOOR, HEAT, VIEW
 from tests.support.declared_limits import reaches
 
@@ -172,6 +172,17 @@ def test_widgets_are_limited(rig, widget, limit):
     assert code == 400
     assert f"at most {limit} " in problem["detail"]
     assert len(rig.kinds("Hall")) == limit
+
+
+@reaches("gateway.features.dashboards.model.BARS_MAX")
+def test_bars_are_limited(rig):
+    chart = HEAT | {"kind": "bars", "count": BARS_MAX}
+    rig.create("Hall", chart)
+    code, problem = rig.request(
+        "POST /dashboards/Hall/widgets", {"widgets": [chart | {"count": BARS_MAX + 1}]}
+    )
+    assert code == 400
+    assert str(BARS_MAX) in problem["detail"]
 
 
 @reaches("gateway.features.dashboards.api.DASHBOARDS_MAX")
