@@ -22,30 +22,30 @@ from tests.simulation.mutant_trials import Trials, Tried
 ROOT: Final = Path(__file__).parents[2]
 HARMLESS: Final = Path(__file__).with_name("harmless_mutants.txt")
 MEMBER_FILES: Final = (
-    "log",
-    "member",
-    "node",
-    "store",
-    "snapshots",
-    "requests",
-    "parts",
-    "byzantine_member",
-    "leases",
+    "server/log",
+    "server/member",
+    "server/node",
+    "keyvalue/store",
+    "server/snapshots",
+    "server/requests",
+    "server/parts",
+    "server/byzantine_member",
+    "keyvalue/leases",
 )
 TESTS: Final = (  # tests that run in one process and never sleep
     "tests/cluster/consensus",
     "tests/simulation",
     *(
-        f"tests/cluster/test_{name}.py"
+        f"tests/cluster/{name}.py"
         for name in (
-            "byzantine_member",
-            "lease_times",
-            "member_log",
-            "parts",
-            "requests",
-            "snapshot_files",
-            "store",
-            "watching",
+            "server/test_byzantine_member",
+            "keyvalue/test_lease_times",
+            "server/test_member_log",
+            "server/test_parts",
+            "server/test_requests",
+            "server/test_snapshot_files",
+            "keyvalue/test_store",
+            "keyvalue/test_watching",
         )
     ),
 )

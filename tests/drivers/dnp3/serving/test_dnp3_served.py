@@ -212,7 +212,7 @@ def test_events_in_memory_survive_expiry_on_disk(tmp_path: Path) -> None:
 @pytest.mark.integration
 def test_events_expired_on_disk_set_events_lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in ("peer", "reporting"):  # events in memory would survive expiry on disk
-        monkeypatch.setattr(f"drivers.dnp3.{module}.WINDOW", 50)
+        monkeypatch.setattr(f"drivers.dnp3.serving.{module}.WINDOW", 50)
 
     async def work(site: OutstationSite, centre: ControlCentre) -> None:
         centre.cut()

@@ -194,7 +194,7 @@ def test_counters_are_frozen_at_the_requested_time(tmp_path: Path) -> None:
 
 def test_each_freeze_is_an_event_for_every_master(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in ("peer", "reporting"):
-        monkeypatch.setattr(f"drivers.dnp3.{module}.WINDOW", 5)
+        monkeypatch.setattr(f"drivers.dnp3.serving.{module}.WINDOW", 5)
     exposed = """\
 expose:
   - link: scada
