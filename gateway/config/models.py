@@ -1,13 +1,19 @@
-"""The models of the configuration sections, which are defined in `gateway.config.keys`.
+"""The models of the configuration sections, which are defined in `gateway.config.section_models`.
 
 Their field descriptions are used in the manual and the schema.
 """
 
-from gateway.config.keys.commands import CommandPolicy, Commands
-from gateway.config.keys.general import GatewaySection, HttpCaller, HttpSection, ScanSection, TimeZone
-from gateway.config.keys.links import Demote, Device, Link
-from gateway.config.keys.servers import EventServerLink, Exposed, Exposure, ServerLink
-from gateway.config.keys.uplinks import Uplink
+from gateway.config.section_models.commands import CommandPolicy, Commands
+from gateway.config.section_models.general import (
+    GatewaySection,
+    HttpCaller,
+    HttpSection,
+    ScanSection,
+    TimeZone,
+)
+from gateway.config.section_models.links import Demote, Device, Link
+from gateway.config.section_models.servers import EventServerLink, Exposed, Exposure, ServerLink
+from gateway.config.section_models.uplinks import Uplink
 
 __all__ = [
     "CommandPolicy",

@@ -5,10 +5,10 @@ from gateway.aio.environment import current_environment
 from gateway.aio.tasks.backoff import Backoff
 from gateway.aio.tls import TlsFiles
 from gateway.aio.transport.tcp import TcpOpener
-from gateway.config.keys.uplinks import Uplink as UplinkModel
 from gateway.config.keys.web_client import WebClientKeys
 from gateway.config.model import Model
 from gateway.config.secret_marks import NotSecret, Secret, SecretEntries, SecretInUrl
+from gateway.config.section_models.uplinks import Uplink as UplinkModel
 from gateway.config.site import DeviceSpec, PublishRule, Site, UplinkSpec
 from gateway.config.tags.tag_spec import TagSpec
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size

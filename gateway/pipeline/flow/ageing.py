@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -11,11 +10,10 @@ from gateway.core.batch import Batch, Kind, Part
 from gateway.core.clock import Clock
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.frozen_values import FrozenValues, QualityChange
+from gateway.pipeline.flow.hub_view import HubView
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
 from gateway.pipeline.flow.stream_reports import StreamReports
-
-if TYPE_CHECKING:
-    from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.times.source_times import SourceTimes
 
 
 class Ageing:
@@ -23,18 +21,20 @@ class Ageing:
 
     def __init__(
         self,
-        hub: Hub,
+        hub: HubView,
         *,
         clock: Clock,
         reports: StreamReports,
         deadbands: EventDeadbands,
         frozen: FrozenValues,
+        source_times: SourceTimes,
     ) -> None:
         self._hub = hub
         self._clock = clock
         self._reports = reports
         self._deadbands = deadbands
         self._frozen = frozen
+        self._source_times = source_times
 
     def each_second(self) -> None:
         """Publish values that have become stale, and those that need a record with the gateway's time."""
@@ -44,8 +44,8 @@ class Ageing:
             self._hub.is_blocked(),
         )
         for batch in self._hub.staleness.due(self._hub.image, now_ns):
-            if batch.layout in self._hub.source_times.timelines:
-                self._hub.source_times.process(batch)
+            if batch.layout in self._source_times.timelines:
+                self._source_times.process(batch)
             self._hub.mark_time(batch)
             # calculated tags and windows track the age of their inputs themselves
             self._hub.image.update(batch)
@@ -64,7 +64,7 @@ class Ageing:
             return
         restored = self._frozen.restore(self._unpolled(), now_ns, self._hub.offline_reason)
         self._change_qualities(restored, wall_ns, now_ns)
-        for batch in list(self._hub.source_times.due()):
+        for batch in list(self._source_times.due()):
             self._hub.mark_time(batch)
             self._hub.dispatch(batch)
 

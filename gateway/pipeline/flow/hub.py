@@ -5,7 +5,7 @@ windows.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch, Cause, Kind, Part
 from gateway.core.clock import Clock
@@ -17,6 +17,7 @@ from gateway.pipeline.flow.calculated.virtual import VirtualTags
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.expressions import BlockExpressions
 from gateway.pipeline.flow.frozen_values import FrozenValues
+from gateway.pipeline.flow.hub_view import Windows
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.messages import MessageObservers, join_message
 from gateway.pipeline.flow.outbox import Outbox
@@ -39,24 +40,6 @@ if TYPE_CHECKING:
 
 
 HOLD_NS_MAX: Final = 20_000_000
-
-
-class Windows(Protocol):
-    """The calculator of time-window tags, on sites that configure them."""
-
-    update_inputs: Callable[[Sequence[Layout]], None]  # called with a window's inputs before it is reported
-
-    def after(self, batch: Batch) -> Iterator[Batch]:
-        """Process a batch and yield the results of the windows that it completes."""
-        ...
-
-    def due(self, wall_ns: int, monotonic_ns: int, *, is_sure: bool) -> Iterator[Batch]:
-        """Yield the results that are due. `is_sure` means that the wall clock is synchronised."""
-        ...
-
-    def deadline_ns(self) -> int:
-        """Return the time at which `due` must next be called."""
-        ...
 
 
 class Hub:
@@ -117,10 +100,21 @@ class Hub:
         self.counters: Final = Counters()
         self._sequencer: Final = Sequencer(journal, epoch, self.counters)
         self._reports: Final = StreamReports(
-            self, clock=clock, journal=journal, sequencer=self._sequencer, deadbands=self._deadbands
+            self,
+            clock=clock,
+            journal=journal,
+            sequencer=self._sequencer,
+            deadbands=self._deadbands,
+            messages=self.messages,
+            pace=self.pace,
         )
         self._ageing: Final = Ageing(
-            self, clock=clock, reports=self._reports, deadbands=self._deadbands, frozen=self._frozen
+            self,
+            clock=clock,
+            reports=self._reports,
+            deadbands=self._deadbands,
+            frozen=self._frozen,
+            source_times=self.source_times,
         )
         # bound methods of the parts, which save a call
         self.on_commit = self._sequencer.on_commit

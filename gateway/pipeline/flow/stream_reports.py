@@ -13,7 +13,8 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
-from gateway.pipeline.flow.messages import Message, MessageRows
+from gateway.pipeline.flow.hub_view import HubView
+from gateway.pipeline.flow.messages import Message, MessageObservers, MessageRows
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
 from gateway.pipeline.flow.reporting.event_heartbeats import EventHeartbeats
 from gateway.pipeline.flow.reporting.report import (
@@ -23,11 +24,11 @@ from gateway.pipeline.flow.reporting.report import (
     ReportPolicy,
 )
 from gateway.pipeline.flow.scans.scan_rows import PARTS_STREAM, PartReporter, RowReporter
+from gateway.pipeline.flow.scans.scan_throttle import ScanThrottle
 from gateway.pipeline.flow.sequencer import Journal, Sequencer
 from gateway.pipeline.flow.stream import NEVER_NS, ReportStream, Stream, Subscriber
 
 if TYPE_CHECKING:
-    from gateway.pipeline.flow.hub import Hub
     from gateway.pipeline.flow.reporting.bends import BendReporter
 
 BLOCKED_WAIT_NS: Final = 1_000_000_000  # retry interval for due reports while the journal is blocked
@@ -49,13 +50,23 @@ class StreamReports:
     """The reporters of all streams. Their reports go to the sequencer."""
 
     def __init__(
-        self, hub: Hub, *, clock: Clock, journal: Journal, sequencer: Sequencer, deadbands: EventDeadbands
+        self,
+        hub: HubView,
+        *,
+        clock: Clock,
+        journal: Journal,
+        sequencer: Sequencer,
+        deadbands: EventDeadbands,
+        messages: MessageObservers,
+        pace: ScanThrottle,
     ) -> None:
         self._hub = hub
         self._clock = clock
         self._journal = journal
         self._sequencer = sequencer
         self._deadbands = deadbands
+        self._messages = messages
+        self._pace = pace
         self.feeds: dict[Layout, tuple[ReportStream, ...]] = {}
         self._feeds_by_stream: dict[str, list[tuple[Layout, ReportStream]]] = {}
         self.heap: list[tuple[int, int, ReportStream]] = []
@@ -72,7 +83,7 @@ class StreamReports:
                 before = previous.get((stream.name, stream.lane, layout))
                 if before is not None and before.reporter.reports(stream.policy, columns):
                     reporter = before.reporter
-                elif MessageRows.applies(stream.policy, columns) and layout in self._hub.messages.layouts:
+                elif MessageRows.applies(stream.policy, columns) and layout in self._messages.layouts:
                     reporter = MessageRows(layout, policy=stream.policy, columns=columns)
                 else:
                     reporter = _new_reporter(layout, stream.policy, columns)
@@ -83,7 +94,7 @@ class StreamReports:
                     self._connect_rows(layout, feeds[layout][-1], reporter)
                 of_parts: type[Reporter] = PartReporter
                 if isinstance(reporter, MessageRows):
-                    self._hub.messages.add(layout, partial(self._emit_row, feeds[layout][-1], reporter))
+                    self._messages.add(layout, partial(self._emit_row, feeds[layout][-1], reporter))
                     of_parts = Reporter  # the history also needs the changes of quality
                 if stream.policy.keeps_parts or of_parts is Reporter:
                     reporter = of_parts(layout, policy=ReportPolicy(), columns=columns)
@@ -100,7 +111,7 @@ class StreamReports:
             for feed in layout_feeds
             for outbox in feed.outboxes
         ]
-        self._hub.pace.windows = tuple(dict.fromkeys(subscribers))
+        self._pace.windows = tuple(dict.fromkeys(subscribers))
         self.heap = []
         for layout_feeds in self.feeds.values():
             for feed in layout_feeds:

@@ -89,33 +89,33 @@ class Lane:
             wall_ns=clock.wall_ns,
             salt=current_environment().salt,
         )
-        self.startup = LaneStartup(self, settings, filesystem, boots)
-        self.cursor_table = CursorTable(self, settings)
-        self.limits = LaneLimits(self, settings)
+        self.cursor_table = CursorTable(self, settings, filesystem)
+        self.startup = LaneStartup(self, settings, self.cursor_table, boots)
+        self.limits: LaneLimits = LaneLimits(self, settings)
         self.log.writer.on_saving = self.limits.on_packing_gain
-        self.totals = SegmentTotals(self.log)
+        self.totals: SegmentTotals = SegmentTotals(self.log)
         self.cursors: dict[str, Cursor] = {}
         self.copies: Copies = {}
         self.deleted_segments = 0
         self.keeps_history = False  # if set, delivered segments stay until `delete_delivered` is called
         self.pinned: tuple[Segment, ...] = ()  # being replaced by compaction, so they must not be deleted
-        self.segment_indexes = LaneIndex()
-        self.inventory = LaneInventory(directory, filesystem)
+        self.segment_indexes: LaneIndex = LaneIndex()
+        self.inventory: LaneInventory = LaneInventory(directory, filesystem)
         self._settings = settings
-        self.thinning = LaneThinning(
+        self.thinning: LaneThinning = LaneThinning(
             self, filesystem=filesystem, settings=settings, clock=clock, jobs=jobs, report=report
         )
-        self.trimming = LaneTrimming(
+        self.trimming: LaneTrimming = LaneTrimming(
             self, filesystem=filesystem, settings=settings, clock=clock, jobs=jobs, report=report
         )
-        self.records = RecordCounts()
+        self.records: RecordCounts = RecordCounts()
         self._on_loss = on_loss
         self._clock = clock
         self._boot_id = boot_id
         self._boots = boots
         self.epoch = 0
         self._elapsed_base_ns = 0  # running time at monotonic time 0
-        self.definitions = Definitions(self.log, self.segment_indexes, layouts, config_version)
+        self.definitions: Definitions = Definitions(self.log, self.segment_indexes, layouts, config_version)
         self._counts: Counter[str] = Counter()  # records of the active segment, by stream
         self.sizes: dict[str, int] = {}  # their bytes before compression
         self._maintained_ns = 0  # running time of the last maintenance
@@ -140,10 +140,10 @@ class Lane:
         self.limits.marked_ns = self._maintained_ns = elapsed_ns
         if (active := self.log.active) is not None:
             self._counts = Counter(self.startup.recovered_state.stream_counts(active))
-            self.sizes = dict(self.startup.stored.sizes(active, self._counts))
-        self.startup.stored.set_start(elapsed_ns)
-        if self.startup.new_from is None:
-            self.startup.stored.close()
+            self.sizes = dict(self.cursor_table.stored.sizes(active, self._counts))
+        self.cursor_table.stored.set_start(elapsed_ns)
+        if self.cursor_table.new_from is None:
+            self.cursor_table.stored.close()
         self.inventory.start_run(epoch, segments, self.startup.recovered_state.stream_counts)
         if self.log.is_roll_due():
             self._roll((epoch, 0))
@@ -405,7 +405,7 @@ class Lane:
         They follow all records that they refer to, so they are never ahead of the data.
         """
         for cursor in self.cursors.values():
-            self.cursor_table.advance_if_idle(cursor)
+            self.limits.advance_if_idle(cursor)
         now_ns, wall_ns = self._clock.monotonic_ns(), self._clock.wall_ns()
         notes = tuple(cursor.saved_state() for cursor in self.cursors.values())
         record = CursorsRecord(now_ns, self._elapsed_base_ns + now_ns, notes)

@@ -2,30 +2,45 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from gateway.core.errors import ConfigError
+from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
-from gateway.pipeline.journal.codec import (
-    SavedCursor,
-)
+from gateway.pipeline.journal.backlog_recovery import BacklogRecovery
+from gateway.pipeline.journal.codec import SavedCursor
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
+from gateway.pipeline.journal.definitions import Definitions
 from gateway.pipeline.journal.history import segment_metadata
 from gateway.pipeline.journal.inventory import CursorBacklog
+from gateway.pipeline.journal.lanes.lane_limits import LaneLimits
+from gateway.pipeline.journal.lanes.lane_thinning import ThinnedLane
 from gateway.pipeline.journal.losses import LossCause
 from gateway.pipeline.journal.settings import JournalSettings
 
-if TYPE_CHECKING:
-    from gateway.pipeline.journal.lanes.lane import Lane
+
+class CursorLane(ThinnedLane, Protocol):
+    """The part of a `Lane` that its cursor table uses."""
+
+    epoch: int
+    definitions: Definitions
+    limits: LaneLimits
+    is_changed: bool
+    is_precise: bool
+    is_save_due: bool
+
+    def delete_unneeded(self) -> None: ...
 
 
 class CursorTable:
     """Maintains `Lane.cursors`, and an index of them by stream."""
 
-    def __init__(self, lane: Lane, settings: JournalSettings) -> None:
+    def __init__(self, lane: CursorLane, settings: JournalSettings, filesystem: FileSystem) -> None:
         self._lane = lane
         self._settings = settings
         self.by_stream: dict[str, list[Cursor]] = {}  # filled on demand
+        self.stored = BacklogRecovery(filesystem)
+        self.new_from: Position | None = None  # where new cursors start; None means the end of the lane
 
     def configure(
         self,
@@ -50,13 +65,9 @@ class CursorTable:
             lane.definitions.reserve(stream)
         cursor = lane.cursors.get(name)
         if cursor is None:
-            start = (
-                lane.log.end
-                if lane.startup.new_from is None
-                else max(lane.startup.new_from, self._readable_from())
-            )
+            start = lane.log.end if self.new_from is None else max(self.new_from, self._readable_from())
             cursor = self._create(name, streams, start, (), keep_ns, max_bytes, full)
-            lane.startup.stored.restore([cursor])
+            self.stored.restore([cursor])
         else:
             if full is OverflowPolicy.THIN and cursor.full is not full:
                 cursor.thinned_after = lane.log.end
@@ -102,15 +113,6 @@ class CursorTable:
                 for name in cursor.streams:
                     self.by_stream.setdefault(name, []).append(cursor)
         return self.by_stream.setdefault(stream, [])
-
-    def advance_if_idle(self, cursor: Cursor) -> None:
-        """Advance a cursor to its first record or to the end of the lane, so that it retains no segment."""
-        if cursor.low < self._lane.startup.recovered_end and not self._lane.trimming.is_enabled:
-            return  # the owner may still add streams to the cursor, whose stored records are not counted
-        slices = cursor.backlog.slices
-        position = slices[0].after if slices else self._lane.log.end
-        if cursor.low < position:
-            cursor.skip_to(position)
 
     def backlogs(self) -> tuple[CursorBacklog, ...]:
         """Return each cursor's state with the number of records that it has yet to deliver."""

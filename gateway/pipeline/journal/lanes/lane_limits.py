@@ -2,24 +2,38 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
+from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.disk.writer import PackingGain
 from gateway.pipeline.journal import bounds
 from gateway.pipeline.journal.backlog import compression_ratio
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.history import segment_metadata
+from gateway.pipeline.journal.lanes.lane_thinning import LaneThinning, ThinnedLane
+from gateway.pipeline.journal.lanes.lane_trimming import LaneTrimming
+from gateway.pipeline.journal.segment_totals import SegmentTotals
 from gateway.pipeline.journal.settings import JournalSettings
 
-if TYPE_CHECKING:
-    from gateway.pipeline.journal.lanes.lane import Lane
+
+class LimitedLane(ThinnedLane, Protocol):
+    """The part of a `Lane` that its limits use."""
+
+    epoch: int
+    sizes: dict[str, int]
+    totals: SegmentTotals
+    thinning: LaneThinning
+    trimming: LaneTrimming
+
+    @property
+    def offset(self) -> int: ...
 
 
 class LaneLimits:
     """Divides the backlogs into slices, and thins, drops or blocks when a backlog reaches its limit."""
 
-    def __init__(self, lane: Lane, settings: JournalSettings) -> None:
+    def __init__(self, lane: LimitedLane, settings: JournalSettings) -> None:
         self._lane = lane
         self._settings = settings
         self.ratio = 1.0  # the latest compression ratio, which new slices start with
@@ -29,6 +43,7 @@ class LaneLimits:
         self.marked_ns = 0  # running time when that was last done
         self.is_check_due = False  # a backlog may have reached its limit
         self.is_over = False  # a blocking cursor is at its limit
+        self.recovered_end: Position = (0, 0)  # the end of the lane at startup
 
     def oldest_age_ns(self, cursor: Cursor) -> int:
         """Return the running time since a cursor's oldest waiting record, never overestimated."""
@@ -60,12 +75,21 @@ class LaneLimits:
     def enforce_on(self, cursor: Cursor) -> bool:
         """Enforce the limits of one cursor, and return whether it blocks the lane."""
         lane = self._lane
-        lane.cursor_table.advance_if_idle(cursor)
+        self.advance_if_idle(cursor)
         if cursor.full is OverflowPolicy.BLOCK and cursor.is_configured:
             return bounds.is_over_limit(cursor, self.oldest_age_ns(cursor), was_over=self.is_over)
         lane.thinning.start_if_due(cursor)
         bounds.drop_excess(cursor, lane.elapsed_ns(), is_thinning_ready=lane.thinning.is_ready)
         return False
+
+    def advance_if_idle(self, cursor: Cursor) -> None:
+        """Advance a cursor to its first record or to the end of the lane, so that it retains no segment."""
+        if cursor.low < self.recovered_end and not self._lane.trimming.is_enabled:
+            return  # the owner may still add streams to the cursor, whose stored records are not counted
+        slices = cursor.backlog.slices
+        position = slices[0].after if slices else self._lane.log.end
+        if cursor.low < position:
+            cursor.skip_to(position)
 
     def on_packing_gain(self, saving: PackingGain) -> None:
         """Record that a write took less space than planned."""

@@ -3,35 +3,45 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import Protocol
 
-from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Damage, Entry, Position
 from gateway.disk.segment import Segment
-from gateway.pipeline.journal.backlog_recovery import BacklogRecovery
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.history import RecoveredState, is_columnar, segment_metadata
 from gateway.pipeline.journal.inventory import MissingRange
+from gateway.pipeline.journal.lane_index import LaneIndex
+from gateway.pipeline.journal.lanes.lane_cursors import CursorTable
+from gateway.pipeline.journal.lanes.lane_inventory import LaneInventory
+from gateway.pipeline.journal.lanes.lane_limits import LaneLimits
 from gateway.pipeline.journal.lanes.lane_recovery import LaneRecovery
+from gateway.pipeline.journal.lanes.lane_thinning import ThinnedLane
 from gateway.pipeline.journal.losses import LossCause
+from gateway.pipeline.journal.record_counts import RecordCounts
+from gateway.pipeline.journal.segment_totals import SegmentTotals
 from gateway.pipeline.journal.settings import JournalSettings
 
-if TYPE_CHECKING:
-    from gateway.pipeline.journal.lanes.lane import Lane
+
+class OpenedLane(ThinnedLane, Protocol):
+    """The part of a `Lane` that is restored at startup."""
+
+    data_end: Position
+    inventory: LaneInventory
+    limits: LaneLimits
+    records: RecordCounts
+    segment_indexes: LaneIndex
+    totals: SegmentTotals
 
 
 class LaneStartup:
     """Opens a lane, and keeps the state that earlier runs left in it."""
 
-    def __init__(self, lane: Lane, settings: JournalSettings, filesystem: FileSystem, boots: Boots) -> None:
+    def __init__(self, lane: OpenedLane, settings: JournalSettings, table: CursorTable, boots: Boots) -> None:
         self._lane = lane
         self._settings = settings
         self._boots = boots
-        self.stored = BacklogRecovery(filesystem)
+        self._table = table
         self.recovered_state = RecoveredState(keeps_saves=settings.moves_records)
-        self.recovered_end: Position = (0, 0)
-        # start position of new cursors; None means the end of the lane
-        self.new_from: Position | None = None
 
     def open(self, epoch: int) -> LaneRecovery:
         """Recover the lane from disk.
@@ -54,7 +64,7 @@ class LaneStartup:
                 older = RecoveredState()
                 damage.extend(lane.log.scan(segment, older.visit))
                 history.adopt(older)
-        self.recovered_end = lane.data_end = lane.log.end
+        lane.limits.recovered_end = lane.data_end = lane.log.end
         has_data = bool(damage) or any(segment.records for segment in recovered.segments)
         missing = lane.inventory.missing(recovered.segments, history.stream_counts)
         saved = history.cursors.cursors if history.cursors is not None else ()
@@ -63,14 +73,14 @@ class LaneStartup:
             saved = tuple(entry.cursor for entry in lane.inventory.cursors)
         is_cursors_lost = has_data and not saved and history.cursors is None
         if is_cursors_lost:
-            self.new_from = recovered.segments[0].after if recovered.segments else None
+            self._table.new_from = recovered.segments[0].after if recovered.segments else None
         elif is_doubtful or damage:  # the first save of a new cursor may be in the corrupt part
-            self.new_from = history.cursors_at
+            self._table.new_from = history.cursors_at
         self._boots.merge(history.boots)
         for saved_cursor in saved:
-            lane.cursor_table.restore(saved_cursor)
-        self.stored.start(recovered.segments, self.elapsed_at_start_ns())
-        self.stored.restore(lane.cursors.values())
+            self._table.restore(saved_cursor)
+        self._table.stored.start(recovered.segments, self.elapsed_at_start_ns())
+        self._table.stored.restore(lane.cursors.values())
         lane.records.accepted = sum(segment.records for segment in recovered.segments)
         self._count_missing([*missing, *self._damaged_ranges(recovered.damage, missing)])
         return LaneRecovery(
@@ -89,7 +99,7 @@ class LaneStartup:
 
     def _visit(self, segment: Segment, entry: Entry) -> None:
         self.recovered_state.visit(segment, entry)
-        self.stored.visit(segment, entry)
+        self._table.stored.visit(segment, entry)
         self._lane.segment_indexes.visit(segment, entry)
 
     def _damaged_ranges(

@@ -1,0 +1,54 @@
+"""The interfaces between the hub and its parts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import Protocol
+
+from gateway.core.batch import Batch
+from gateway.core.point import Layout
+from gateway.core.ports import Receipt
+from gateway.pipeline.flow.calculated.virtual import VirtualTags
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.staleness import Staleness
+
+
+class Windows(Protocol):
+    """The calculator of time-window tags, on sites that configure them."""
+
+    update_inputs: Callable[[Sequence[Layout]], None]  # called with a window's inputs before it is reported
+
+    def after(self, batch: Batch) -> Iterator[Batch]:
+        """Process a batch and yield the results of the windows that it completes."""
+        ...
+
+    def due(self, wall_ns: int, monotonic_ns: int, *, is_sure: bool) -> Iterator[Batch]:
+        """Yield the results that are due. `is_sure` means that the wall clock is synchronised."""
+        ...
+
+    def deadline_ns(self) -> int:
+        """Return the time at which `due` must next be called."""
+        ...
+
+
+class HubView(Protocol):
+    """The members of `Hub` that its parts use. A reload replaces the attributes, so do not keep them."""
+
+    image: Image
+    staleness: Staleness
+    supplied: Collection[Layout]
+    read_in_parts: set[Layout]
+    virtual: VirtualTags | None
+    windows: Windows | None
+    unsynchronised_ns: int
+    offline_reason: Callable[[str], str]
+
+    def put(self, batch: Batch) -> Receipt: ...
+
+    def dispatch(self, batch: Batch) -> Receipt: ...
+
+    def is_blocked(self) -> bool: ...
+
+    def mark_time(self, batch: Batch) -> None: ...
+
+    def arm(self) -> None: ...
