@@ -68,3 +68,7 @@ def test_errors(data, encoding, message):
 def test_converted_xml_declares_its_new_encoding():
     text = '<?xml version="1.0" encoding="%s"?><a>°C</a>'
     assert as_utf8((text % "ISO-8859-1").encode("cp1252"), "a", "cp1252") == (text % "UTF-8").encode()
+
+
+def test_swedish_quotation_marks_are_western():
+    assert decode_file("”ASR” krävs".encode("cp1252"), "a").encoding == "cp1252"

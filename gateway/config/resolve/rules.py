@@ -163,6 +163,8 @@ class Rules:
         allow.
         """
         uplink = self._uplinks.get(model.uplink)
+        if uplink is None and not model.topic and model.uplink in self.topics.uplink_names:
+            return False  # the uplink has its own error, and may be of a kind without topics
         section = "publish" if isinstance(model, Publish) else "commands"
         keys = None if uplink is None else uplink.model.rule_keys(section)
         if uplink is not None and section == "commands" and not uplink.model.takes_commands:

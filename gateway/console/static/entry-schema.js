@@ -68,13 +68,14 @@ export async function entriesOf(forms, kind) {
   return entries.map((entry) => ({ ...entry, variant: variantOf(forms, variants, entry.value, entry.driver) })).filter(({ variant }) => (variant?.kind ?? kind) === kind);
 }
 
-/** Returns the names of the entries of some collections, templates or maps. */
-export async function namesOf(forms, kinds) {
+/** Returns the names of the entries of some collections, templates or maps. `driver` limits the device maps. */
+export async function namesOf(forms, kinds, driver) {
   const names = async (kind) => {
     if (kind === "time zone") { // the browser's zone comes first
       const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
       return [...forms.time_zones.filter((zone) => zone === timeZone), ...forms.time_zones];
     }
+    if (kind === "device map" && driver) return (await api("GET", "device-types")).maps.filter((map) => map.driver === driver).map((map) => map.name);
     if (kind.endsWith(" map")) return (await api("GET", "maps")).filter((map) => `${map.kind} map` === kind).map((map) => map.name);
     return (kind === "template" ? await readChildren(["templates"]) : await entriesOf(forms, kind)).map((entry) => entry.key);
   };

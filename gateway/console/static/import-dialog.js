@@ -107,7 +107,7 @@ class ImportDialog {
       this.#tools = imports.filter(({ name }) => !this.device || names.includes(name));
       for (const [label, isDevice] of [["From a file", false], ["From a device", true]]) {
         const tools = this.#tools.filter((tool) => Boolean(tool.asks_device) === isDevice);
-        if (tools.length) this.#format.append(element("optgroup", { label }, tools.map(({ name, note }) => option(name, note ? `${name} (${note})` : name))));
+        if (tools.length) this.#format.append(element("optgroup", { label }, tools.map(({ name, note }) => option(name, note ? `${name} (${note.replace(/^FILE is /, "")})` : name))));
       }
     }, (error) => {
       this.#listing = null;

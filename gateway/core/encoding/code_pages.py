@@ -36,7 +36,7 @@ _FREQUENT: Final = {
     "cp949": rb"[\xa1-\xa3\xa5\xa7\xb0-\xc8][\xa1-\xfe]",
 }
 _LOOSE_SIGNS: Final = "°µº\xa0\xad–—’´·×…"  # these also occur between letters
-_LEADING_SIGNS: Final = "±€£§©‘“„«»¿¡№"
+_LEADING_SIGNS: Final = "±€£§©‘“”„«»¿¡№"
 _TRAILING_SIGNS: Final = "²³ª€®™‘“”«»"
 _RARE_SIGNS: Final = "‚ƒ†‡ˆ‹¢¤¦¯¶¸\ufffd"
 _FREQUENT_LETTERS: Final = "[À-žΆ-ώА-яЁёЄєІіЇї]"

@@ -1,7 +1,8 @@
 """Decodes a user's text file, as editors, spreadsheets and vendors' tools save it.
 
 `decode_file` guesses the code page, so its callers report the guess or let the user choose. `decode_fixed`
-never guesses: use it where a file's other lines must not change the meaning of a line.
+never guesses: use it where a file's other lines must not change the meaning of a line. `decode_stable`
+guesses the same in every release, for files that a running site reads without a preview.
 """
 
 from __future__ import annotations
@@ -21,6 +22,10 @@ _MARKS: Final = (
     (codecs.BOM_UTF16_BE, "utf-16"),
     (codecs.BOM_UTF8, "utf-8-sig"),
 )
+# The order of `decode_stable`. A change would alter the data of existing sites.
+_STABLE_EAST_ASIAN: Final = ("gb18030", "cp932", "big5", "cp949")
+_STABLE_EUROPEAN: Final = (WESTERN, "cp1250", "cp1251", "cp1253", "cp1254")
+_STABLE_SAMPLE_BYTES: Final = 64 * 1024
 
 
 class DecodedText(NamedTuple):
@@ -64,6 +69,27 @@ def decode_file(data: bytes, file: str, encoding: str | None = None) -> DecodedT
     except UnicodeDecodeError as error:
         best, *others = _ranked_code_pages(data)
         return DecodedText(_with_line_feeds(data.decode(best)), best, _line_of(error), tuple(others))
+
+
+def decode_stable(data: bytes, file: str) -> DecodedText:
+    """Decode a file as Unicode, or else in the first code page of a fixed order. Raises `ConfigError`.
+
+    `decode_file` is right more often, but each improvement of its ranking also changes some correct results.
+    """
+    decoded = decode_file(data, file)
+    if not decoded.is_guessed:
+        return decoded
+    sample = data[:_STABLE_SAMPLE_BYTES]
+    runs = re.findall(rb"[\x80-\xff]+", sample)
+    long_runs = sum(len(run) > 1 for run in runs)
+    in_words = len(re.findall(rb"(?<=[A-Za-z][a-z])[\xdf-\xff]{2}(?=[a-z])", sample))  # as in Größe
+    names = _STABLE_EUROPEAN + _STABLE_EAST_ASIAN
+    if long_runs * 2 > len(runs) and in_words < long_runs:
+        names = _STABLE_EAST_ASIAN + _STABLE_EUROPEAN
+    for name in names:
+        with contextlib.suppress(UnicodeDecodeError):  # which rules out the code page
+            return DecodedText(_with_line_feeds(data.decode(name)), name, decoded.guessed_line)
+    return decoded
 
 
 def decode_unicode(data: bytes, file: str) -> str:

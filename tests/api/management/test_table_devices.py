@@ -154,3 +154,23 @@ def test_the_user_chooses_an_encoding_from_previews(rig):
     for other in (b"Name,Address,Type\na,40001,U16\n", b"\x89PNG\0\0\0\1", b""):
         facts = rig.request("POST tags/inspect", other)[1]
         assert (facts["is_table"], facts["encodings"]) == (False, [])
+
+
+@pytest.mark.parametrize("name", ["Area", "cost-centre", "Straße"])
+def test_the_name_of_an_attribute_is_kept_as_written(rig, name):
+    preview = upload(rig, f"Device,Link,Unit,Attributes.{name}\nm,plc,2,x\n")
+    assert f"{{{name}: x}}" in preview["devices"]["first"][0].replace('"', "")
+
+
+def test_a_new_device_at_the_address_of_another_gets_a_note(rig):
+    notes = upload(rig, "device,link,unit\na,plc,2\nb,plc,2\nc,plc,1\nd,plc,3\n")["notes"]
+    assert notes == ["Check these new devices, which have the address of another: b (as a), c (as oven)."]
+
+
+@pytest.mark.parametrize(
+    ("cell", "is_ambiguous"),
+    [("[999,9]", True), ("[0, -1,5]", True), ("[999, 9]", False), ("[1,2,3]", False)],
+)
+def test_a_decimal_comma_does_not_split_an_invalid_value(rig, cell, is_ambiguous):
+    errors = upload(rig, f"device;tag;at;type;invalid\noven;x;hr:8;float32;{cell}\n")["errors"]
+    assert [error["column"] for error in errors] == ["invalid"] * is_ambiguous

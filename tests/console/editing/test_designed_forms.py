@@ -115,3 +115,18 @@ def test_a_new_gateway_is_named(open_page, erik):
     page.goto("./")
     page.wait_for_selector("#first-steps a.done:has-text('Name this gateway')")
     assert "north-1" in page.title()
+
+
+def test_a_device_is_offered_only_the_maps_of_its_protocol(open_page, erik):
+    page = open_page("erik", "you")
+    open_form(page, path=TAGS[:2])
+    options = control(page, "use").locator("option")
+    options.filter(has_text="eastron-sdm630").wait_for(state="attached")
+    assert "j1939-engine" not in options.all_text_contents()
+
+
+def test_a_wrong_database_url_does_not_ask_for_a_topic(open_page, erik):
+    page = open_page("erik", "you")
+    open_form(page, kind="uplink")
+    assert "USER@HOST" in rejected(page, "url", {"name": "db", "kind": "postgres", "url": "127.0.0.1"})
+    assert "'topic'" not in page.inner_text(FORM)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.core.encoding.code_pages import sample_words
-from gateway.core.encoding.text_files import decode_file, decode_fixed
+from gateway.core.encoding.text_files import decode_file, decode_fixed, decode_stable
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
 from tests.parsers.entry import Entry
@@ -16,6 +16,7 @@ TABLES = [
 
 def table(data: bytes) -> None:
     decode_fixed(data)
+    decode_stable(data, "a")
     for name in decode_file(data, "a").others:
         sample_words(data.decode(name), 3)
     read_tag_sheet(data, "a")

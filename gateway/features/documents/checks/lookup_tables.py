@@ -12,7 +12,8 @@ from typing import Final
 
 from gateway.config.document_edits import Lookup
 from gateway.config.parsing.scalars import choice
-from gateway.core.encoding.text_files import decode_file
+from gateway.core.encoding.code_pages import sample_words
+from gateway.core.encoding.text_files import decode_stable
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables.tag_cells import clean_cell
 from gateway.pipeline.plan.tables.tag_sheet import csv_rows
@@ -38,9 +39,11 @@ def read_lookup_table(data: bytes, lookup: Lookup, warn: Callable[[str, str], No
     if is_workbook(data):
         raise ValueError(f"found a workbook in {name}, expected a CSV table: save it as CSV UTF-8")
     try:
-        text, encoding, guessed_line, _ = decode_file(data, name)
+        text, encoding, guessed_line, _ = decode_stable(data, name)
         if guessed_line:
-            warn(f"text in {name} that is not UTF-8 and is read as {encoding}", "a table saved as CSV UTF-8")
+            words = ", ".join(map(repr, sample_words(text, 3)))
+            found = f"text in {name} that is not UTF-8 and is read as {encoding} ({words})"
+            warn(found, "a table saved as CSV UTF-8")
         return _table(_rows(text.removesuffix("\x1a"), name), lookup, warn)
     except ConfigError as error:
         position, _, reason = str(error).partition(": found ")

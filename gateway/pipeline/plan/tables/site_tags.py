@@ -14,7 +14,7 @@ from gateway.config.editing.workspace import Workspace
 from gateway.config.mapfiles.maps import Maps, load_map
 from gateway.config.model import UID
 from gateway.config.parsing.tree import Mapping, Scalar, merge_nodes, to_python
-from gateway.config.resolve.identities import device_takes_uid
+from gateway.config.resolve.identities import device_takes_uid, driver_of
 from gateway.config.tags.virtual import VIRTUAL_KEYS
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.spreadsheet import Cell
@@ -101,6 +101,14 @@ class TagTables:
         if "://" in repr((base, own)):
             base, own = (self._entries.values.hide(path, value) for value in (base, own))
         return override_for(base, own, wanted)
+
+    def address(self, device: str) -> str | None:
+        """Return a text that is equal for devices at the same address, or None if the device sets none."""
+        kinds, settings = self.workspace.kinds, self.settings("devices").get(device, {})
+        models = kinds.drivers.get(driver_of(self.workspace.text_at, kinds, device))
+        keys = ("host", *(models.device.address_keys if models else ()))
+        address = {key: settings[key] for key in keys if key in settings}
+        return repr((settings.get("link"), address)) if address else None
 
     def takes_uid(self, device: str) -> bool:
         """Return whether `uid` is the identity of a device's tags."""

@@ -22,6 +22,7 @@ _TEXT_FORMULA: Final = re.compile(r'="(.*)"', re.DOTALL)  # ="00005" preserves l
 _FAILED_FORMULA: Final = re.compile(r"#(N/A|NV|[A-Z/0]{3,8}[!?])")
 _DATE: Final = re.compile(r"date (\d{4}-\d\d-\d\d|\d+:\d\d|\d+ days?).*")  # as the workbook reader marks it
 _COMMA: Final = re.compile(r"[-+]?\d+,\d+(?:[eE][-+]?\d+)?(?: ?%)?")
+_COMMA_IN_LIST: Final = re.compile(r"[\[ ]([-+]?\d{1,20}),(\d{1,20})(?= ?\]|, )")
 _GROUPED: Final = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")  # 1,500 is 1.5 or 1500
 _NUMBER: Final = re.compile(r"[-+]?[0-9][0-9.,]*")
 _ASCII_DIGITS: Final = {0xFEE0 + ord(sign): sign for sign in "0123456789+-.,"} | {0x2212: "-", 0x2013: "-"}
@@ -94,6 +95,8 @@ def value_of_cell(key: str, cell: str, *, uses_commas: bool = False) -> Any:
     check_cell(cell)
     if key in _TEXT_KEYS:
         return cell
+    if key == "invalid" and (pair := _COMMA_IN_LIST.search(cell)):  # the only list of any number of floats
+        raise CellError(pair.expand(r"found the ambiguous \1,\2, expected \1.\2, or \1, \2 for two values"))
     if cell.startswith(_YAML_START):
         node, errors = read_text(cell, "")
         if node is None or errors:

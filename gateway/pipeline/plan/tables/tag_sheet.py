@@ -82,8 +82,14 @@ def cell_at(row: Row, at: int) -> str:
     return row.cells[at] if at < len(row.cells) else ""
 
 
+def _title(cell: str) -> str:
+    """Normalise a title, except for the name of an attribute, which topics and filters match exactly."""
+    keys, *attribute = re.split(r"(?i)(?<=\battributes\.)", clean_cell(cell), maxsplit=1)
+    return re.sub(r"\s+", "_", re.sub(r"[\s-]+", "_", keys.casefold()) + "".join(attribute))
+
+
 def _titles(row: Row) -> list[str]:
-    titles = [re.sub(r"[\s-]+", "_", clean_cell(cell).casefold()) for cell in row.cells]
+    titles = [_title(cell) for cell in row.cells]
     return [title if _ALIASES.get(title, title) in titles else _ALIASES[title] for title in titles]
 
 
@@ -94,7 +100,7 @@ def _is_header(titles: list[str]) -> bool:
 
 
 def _is_header_again(row: Row, header: Row) -> bool:
-    return row.cells[0].casefold() == header.cells[0] and _titles(row) == header.cells
+    return row.cells[0].casefold() == header.cells[0].casefold() and _titles(row) == header.cells
 
 
 def _header_index(rows: Sequence[Row]) -> int | None:

@@ -14,6 +14,7 @@ from gateway.config.parsing.scalars import clip, did_you_mean
 from gateway.config.tags.repeat import NUMBER
 from gateway.config.tags.virtual import VIRTUAL_KEYS
 from gateway.core.errors import ConfigError
+from gateway.core.formatting import first_few
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.copied_defaults import with_defaults_of
 from gateway.pipeline.plan.tables.device_columns import DeviceColumns
@@ -93,6 +94,20 @@ class TagImport:
                 section, name = map(str, operation.path)
                 self.created[section][name] = operation.value
             self._devices.update(self.created["devices"])
+            self._note_shared_addresses()
+
+    def _note_shared_addresses(self) -> None:
+        """Point out copied rows whose address was not changed. Sharing one is valid, but rarely meant."""
+        owners: dict[str, str] = {}
+        new, shared = self.created["devices"], []
+        for name in sorted(self._tables.devices, key=lambda device: device in new):
+            address = self._tables.address(name)
+            if address and owners.setdefault(address, name) != name and name in new:
+                shared.append(f"{name} (as {owners[address]})")
+        if shared:
+            self.notes.append(
+                f"Check these new devices, which have the address of another: {first_few(shared, 10)}."
+            )
 
     def _read_header(self, header: Row) -> dict[str, int]:
         columns: dict[str, int] = {}

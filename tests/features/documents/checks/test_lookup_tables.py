@@ -73,3 +73,27 @@ def test_row_limit(monkeypatch):
     assert len(read("old,new\na,1\nb,2\n")) == 2
     with pytest.raises(ValueError, match="more than 2 rows"):
         read("old,new\na,1\nb,2\nc,3\n")
+
+
+@pytest.mark.parametrize(
+    ("encoding", "words"),
+    [
+        ("cp1252", ["”ASR” krävs", "¡24 horas!", "Süd", "€", "5‰a"]),
+        ("gbk", ["樹狀線寬度", "逾時。", "内科", "pH测定"]),
+        ("cp932", ["ﾅｲｶ"]),
+    ],
+)
+def test_tables_that_earlier_releases_read_correctly_keep_their_text(encoding, words):
+    for first in words:
+        for second in words:
+            data = f"old;new\na;{first}\nb;{second}\n".encode(encoding)
+            assert read(data, []) == {"a": first, "b": second}
+
+
+def test_a_western_word_does_not_become_partly_chinese():
+    assert read("old;new\na;Größe\n".encode("cp1252"), []) == {"a": "Größe"}
+
+
+def test_the_warning_shows_the_words_as_they_are_sent():
+    read("old;new\na;Počet\n".encode("cp1250"), warnings := [])
+    assert "'Poèet'" in warnings[0]
