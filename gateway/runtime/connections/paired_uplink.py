@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol, runtime_checkable
 
 import msgspec
 
@@ -13,17 +13,27 @@ from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
-from gateway.core.pair.duty import Duty, Output, OutputGate
+from gateway.core.pair.duty import Output, OutputGate
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import TakesDocuments, Uplink, UplinkFeed, UplinkReport
 from gateway.runtime.displacement import Displacement
 
 CONFIRM_S: Final = 1.0  # the time that a new standby waits for the confirmation of its last live records
-_ISOLATED: Final = (Duty.ISOLATED, Duty.ISOLATED_LAST_ACTIVE)
+
+
+@runtime_checkable
+class RecallsRecords(Protocol):
+    """An outbox that knows when its uplink must not retransmit the unconfirmed records."""
+
+    on_recall: Callable[[], None]  # called when `needs_recall` is true
+
+    def needs_recall(self) -> bool:
+        """Return whether live records wait for a reconnect, and the partner may have published newer ones."""
+        ...
 
 
 class PairedUplink:
-    """Opens an uplink only when the duty allows it, and takes its live records back when the duty ends.
+    """Opens an uplink only when the duty allows it, and takes back live records that may be outdated.
 
     It would otherwise retry them later, and replace the partner's newer values.
     """
@@ -45,11 +55,8 @@ class PairedUplink:
         self._displacement: Final = Displacement(gate)
         self._uplink = create()
         self._feed: UplinkFeed
+        self._outboxes: list[RecallsRecords] = []
         self._changed: Final = asyncio.Event()
-
-    @property
-    def _is_isolated(self) -> bool:
-        return self._gate.duty in _ISOLATED
 
     @property
     def is_closed(self) -> bool:
@@ -85,7 +92,7 @@ class PairedUplink:
         while self._needs is None:
             await until(gate, lambda: gate.allows(Output.PUBLISH))
             while gate.allows(Output.PUBLISH):
-                if self._is_cut_off():
+                if any(outbox.needs_recall() for outbox in self._outboxes):
                     return
                 await self._until_change()
             entries = self._unconfirmed()
@@ -104,25 +111,20 @@ class PairedUplink:
         finally:
             unsubscribe()
 
-    def _is_cut_off(self) -> bool:
-        """Return whether live records wait for a reconnect while the partner may be publishing."""
-        offline = (outbox for lane in self._feed.lanes for outbox in lane if not outbox.is_online)
-        entries = (entry for outbox in offline for entry in outbox.unconfirmed())
-        return self._is_isolated and not all(entry.is_historical for entry in entries)
-
     def _unconfirmed(self) -> list[Entry]:
         return [entry for lane in self._feed.lanes for outbox in lane for entry in outbox.unconfirmed()]
 
     def connect(self, feed: UplinkFeed) -> None:
         """As `Uplink.connect`."""
         self._feed = feed
+        self._outboxes = [box for lane in feed.lanes for box in lane if isinstance(box, RecallsRecords)]
+        for outbox in self._outboxes:
+            outbox.on_recall = self._changed.set
         self._uplink.connect(feed)
 
     def wake(self) -> None:
         """As `Uplink.wake`."""
         self._uplink.wake()
-        if self._is_isolated:
-            self._changed.set()
 
     @property
     def is_idle(self) -> bool:

@@ -26,6 +26,10 @@ class Screen(Protocol):
         """Return the verdict on a record."""
         ...
 
+    def may_be_overtaken(self, outbox: PairOutbox, entry: Entry) -> bool:
+        """Return whether the partner may have published newer values than those of a waiting live record."""
+        ...
+
     def prepare(self, outbox: PairOutbox, entry: Entry) -> None:
         """Adapt a record that is about to be sent."""
         ...
@@ -42,6 +46,7 @@ class PairOutbox(Outbox):
         self.has_current_values = False  # its rule publishes the values of tags, not events or rows
         self.needs_current_values = False
         self.is_current_withheld = False  # the receiver may have got a current value only as history
+        self.on_recall: Callable[[], None] = lambda: None  # as `RecallsRecords.on_recall`
         self._screen: Final = screen
         self._wake_consumer: Final = wake
         self._selected: Final[deque[Entry]] = deque()  # to be sent; the sweep has continued behind them
@@ -76,11 +81,15 @@ class PairOutbox(Outbox):
         unsent = {*self._selected, self._undecided}
         return [entry for entry in super().unconfirmed() if entry not in unsent]
 
+    def needs_recall(self) -> bool:
+        """As `RecallsRecords.needs_recall`."""
+        return not self.is_online and any(self._screen.may_be_overtaken(self, e) for e in self.unconfirmed())
+
     def offline(self) -> None:
-        """As `Outbox.offline`. Wake an uplink, so that an isolated gateway takes its live records back."""
-        if self.is_online and self._taken and not self.is_server:
-            asyncio.get_running_loop().call_soon(self._wake_consumer)
+        """As `Outbox.offline`."""
         super().offline()
+        if self.needs_recall():
+            self.on_recall()
 
     def take(self) -> Entry | None:
         """Return the next record that the partner does not deliver."""
@@ -118,6 +127,8 @@ class PairOutbox(Outbox):
                 self._selected_values += len(entry.batch.values)
         if self._selected or self._undecided is not None:
             self._wake_consumer()
+        if self.needs_recall():
+            self.on_recall()
         if self.is_current_withheld and self.is_online and not self.has_backlog:
             self.is_current_withheld, self.needs_current_values = False, True
         if self.is_server and self._sent is not None and not self._selected and not self.has_backlog:

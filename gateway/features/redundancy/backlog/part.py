@@ -53,7 +53,7 @@ class Backlog(PairPart):
         self._pair: Final = pair
         self._hub: Final = pair.ports.host(Hub)
         self._progress: Final = Progress(pair.ports)
-        self._screen: Final = RecordScreen(pair.gate, self._progress)
+        self._screen: Final = RecordScreen(pair.gate, pair.role, self._progress)
         self._reporting: Final = asyncio.Lock()
         self._is_restored = False
         self._stored_layouts: list[str] | None = None
@@ -149,6 +149,8 @@ class Backlog(PairPart):
         """Apply the partner's latest report."""
         before, report = self._screen.partner.duties[-1:], self._read(self._pair.spec.partner)
         self._screen.set_partner(report)
+        if self._screen.is_contested or report.duties[-1:] != before:
+            self._screen.contested_upto = self._hub.position
         if report.duties and report.duties[-1:] != before and report.duties[-1][1][1] != OPEN_END:
             self._republish_in_s = _REPUBLISH_AFTER_S  # both have published, and its values may be the last
         elif self._republish_in_s:

@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from gateway.api.ports import Configuration, Ports
+from gateway.core.batch import Batch
 from gateway.core.health.accounting import DropReason
 from gateway.core.point import Layout, Priority
 from gateway.disk.record import Position
@@ -62,6 +63,7 @@ class Progress:
         self._keys: dict[Layout, str] = {}
         self._timed: Final[list[TimedMark]] = []
         self._duties: Final[list[tuple[Position, Position]]] = []
+        self._duty_ns = 0  # when the last duty began
         self._checkpoints: list[_Checkpoint] = []
         self._durable: Reads = {}
         self._streams: dict[str, Delivered] = {}
@@ -129,6 +131,7 @@ class Progress:
     def start_duty(self) -> None:
         """Record that this gateway publishes from now on."""
         self.trust_totals()
+        self._duty_ns = self._ports.clock.monotonic_ns()
         self._duties.append((self._hub.position, (self._journal.epoch, OPEN_END)))
         self._merge_duties()
 
@@ -146,6 +149,13 @@ class Progress:
         if position[0] != self._journal.epoch and (not self.marks or position <= self.marks[0].before):
             return True
         return any(after < position <= upto for after, upto in self._duties)
+
+    def was_polled_before_duty(self, batch: Batch) -> bool:
+        """Return whether a record of this run repeats a scan from before this gateway began to publish."""
+        if not 0 < batch.monotonic_ns < self._duty_ns:
+            return False
+        readings = self.readings.get(self.key_of(batch.layout))
+        return readings is not None and readings.every_ns is not None
 
     def sources(self, period: Period) -> Iterator[str]:
         """Yield the drivers' layouts that this gateway may have read in a period."""

@@ -6,7 +6,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.batch import Cause
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Cause
 from gateway.core.pair.duty import Duty, Output, OutputGate
 from gateway.features.redundancy.backlog.marks import Period, period_of
 from gateway.features.redundancy.backlog.outbox import PairOutbox
@@ -14,22 +15,30 @@ from gateway.features.redundancy.backlog.progress import Progress
 from gateway.features.redundancy.backlog.readings import has_no_reading
 from gateway.features.redundancy.backlog.report import Report
 from gateway.features.redundancy.backlog.verdicts import Verdict, verdict_of
+from gateway.features.redundancy.ports import PairRole
 from gateway.pipeline.flow.outbox import Entry, Position
 
 
 class RecordScreen:
     """Implements `Screen` for all outboxes of a gateway."""
 
-    def __init__(self, gate: OutputGate, progress: Progress) -> None:
+    def __init__(self, gate: OutputGate, role: PairRole, progress: Progress) -> None:
         self.partner = Report()
         self.released = 0
         self.backfilled = 0
+        self.contested_upto: Position = (0, 0)  # until here, the partner may have been publishing
         self._gate: Final = gate
+        self._role: Final = role
         self._progress: Final = progress
         self._live_after: Position | None = None  # later records are live; None on a standby
         self._is_isolated = False
         self._published: Final[set[str]] = set()  # layouts of which this duty has sent readings
         self._of_sources: Final[dict[tuple[str, Period], Verdict]] = {}  # a cache for one report
+
+    @property
+    def is_contested(self) -> bool:
+        """Whether the partner may be publishing now. It does so without a majority too."""
+        return self._gate.duty is not Duty.ACTIVE or not self._role.is_partner_ready
 
     def set_partner(self, report: Report) -> None:
         """Use a newer report of the partner."""
@@ -39,6 +48,7 @@ class RecordScreen:
     def follow_duty(self, position: Position) -> None:
         """Apply a change of duty, which happened at a journal position."""
         self._is_isolated = self._gate.duty is Duty.ISOLATED
+        self.contested_upto = position
         self._published.clear()
         if not self._gate.allows(Output.PUBLISH):
             if self._live_after is not None:
@@ -98,14 +108,37 @@ class RecordScreen:
             self._of_sources[outbox.key, period] = verdict_of(self.partner, outbox.key, sources, period)
         return self._of_sources[outbox.key, period]
 
+    def may_be_overtaken(self, outbox: PairOutbox, entry: Entry) -> bool:
+        """As `Screen.may_be_overtaken`."""
+        if not outbox.has_current_values or entry.batch.cause is Cause.HISTORY:
+            return False
+        if self._progress.key_of(entry.batch.layout) in self._progress.facts:
+            return self._gate.duty is not Duty.ACTIVE  # as history, it would never be published as current
+        return self.is_contested or entry.position <= self.contested_upto
+
     def prepare(self, outbox: PairOutbox, entry: Entry) -> None:
         """Turn an uplink's backlog into history, which never replaces a retained or latest value."""
         if outbox.is_server:
             return
         if self._is_live(outbox, entry):
-            if not (entry.is_historical and outbox.has_current_values) or self._gate.duty is Duty.ACTIVE:
+            if not (entry.is_historical and self.may_be_overtaken(outbox, entry)):
+                if entry.batch.quality and self._progress.was_polled_before_duty(entry.batch):
+                    entry.batch = _without_stale_values(entry.batch)
                 return
-            outbox.is_current_withheld = True  # while it waited, the partner may have published newer values
+            outbox.is_current_withheld = True
         self.backfilled += 1
         entry.is_historical = True
         entry.batch = msgspec.structs.replace(entry.batch, cause=Cause.HISTORY)
+
+
+def _without_stale_values(batch: Batch) -> Batch:
+    """Return a copy in which stale values are bad and empty, because the partner's may be newer."""
+    rows = list(zip(batch.values, batch.quality_column(), strict=True))
+    if not any(quality & q.STALE for _, quality in rows):
+        return batch
+    return msgspec.structs.replace(
+        batch,
+        values=tuple(None if quality & q.STALE else value for value, quality in rows),
+        quality=tuple(q.worst(quality, q.BAD) if quality & q.STALE else quality for _, quality in rows),
+        unlike=None,
+    )
