@@ -49,7 +49,9 @@ def test_a_copy_that_an_unbroken_connection_delays_is_not_executed(tmp_path, is_
 
 @reaches("gateway.features.redundancy.commands.receipts.OVERDUE_MAX")
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_the_receipts_for_an_absent_standby_do_not_block_new_commands(tmp_path, monkeypatch, is_killed):
+def test_the_receipts_for_an_absent_standby_block_only_the_commands_that_it_missed(
+    tmp_path, monkeypatch, is_killed
+):
     monkeypatch.setattr(receipts, "OVERDUE_MAX", 2)
 
     async def main():
@@ -67,7 +69,9 @@ def test_the_receipts_for_an_absent_standby_do_not_block_new_commands(tmp_path, 
                 await rig[2].start()
             await asyncio.sleep(8)
             await rig.switch()
-            assert await rig.outcome(1) == "sent"
+            assert [await rig.outcome(2), await rig.outcome(1, "new")] == ["sent"] * 2
+            expected = ["unknown", "unknown", "sent"] if is_killed else ["sent"]
+            assert [await rig.outcome(1) for _ in expected] == expected
             await rig.until(lambda: not rig.service(2).pair.store.items(receipts.RECEIPTS))
 
     run(main())

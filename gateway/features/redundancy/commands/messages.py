@@ -71,6 +71,9 @@ class MessageTurns:
         self._due: Final = asyncio.Event()
         self._duty_ns = 0  # when the duty last changed
         self._dropped = 0
+        self._copy_reason: Final = (
+            f"not executed again: gateway {pair.spec.partner} has recently handled an identical message"
+        )
         self._warning, self._warning_until_ns = "", 0
         self.is_busy = False  # receipts may be committed for messages that the dispatcher does not have yet
         pair.gate.on_change(self._on_duty)
@@ -97,7 +100,7 @@ class MessageTurns:
             arrival = msgspec.structs.replace(message.arrival, redelivered=True)
             message = msgspec.structs.replace(message, arrival=arrival)
         if self._is_taking and self._pair.role.is_forced:
-            if self._receipts.use(digest_of(message)):
+            if self._receipts.use(digest_of(message)) is not None:
                 message.acknowledge()
                 self._reply_to_copy(message)
             else:
@@ -146,9 +149,10 @@ class MessageTurns:
         if not is_taking and self._pair.role.has_majority:
             self._receipts.read()
         taken = {
-            held
+            held: seen_ns
             for held in self._held
-            if (is_taking or now_ns - held.arrived_ns >= _FRESH_NS) and self._receipts.use(held.digest)
+            if (is_taking or now_ns - held.arrived_ns >= _FRESH_NS)
+            and (seen_ns := self._receipts.use(held.digest)) is not None
         }
         overtaken: set[str] = set()  # uplinks
         kept = []
@@ -159,6 +163,8 @@ class MessageTurns:
                     self._reply_to_copy(held.message)
                 else:
                     overtaken.add(held.message.uplink)
+                    if held.arrived_ns - taken[held] > _FRESH_NS:
+                        self._warn(held.message, self._copy_reason)  # it may be a new command
             elif held.message.uplink in overtaken:
                 self._drop(held, "the partner has missed it, and has handled a later one")
             elif now_ns - held.arrived_ns > HOLD_NS or self._pair.role.is_forced:
@@ -224,13 +230,10 @@ class MessageTurns:
         rule, parsed = self._dispatcher.parse(message.uplink, message.topic, message.payload)
         if rule is None or parsed is None:
             return
-        reason = (
-            f"not executed again: gateway {self._pair.spec.partner} has just handled an identical message"
-        )
         result = self._dispatcher.result_of(parsed.id or "", issuer=f"uplink:{message.uplink}")
         if result is None:
-            result = CommandResult(id=parsed.id or "", outcome=Outcome.UNKNOWN, reason=reason)
-            self._warn(message, reason)
+            result = CommandResult(id=parsed.id or "", outcome=Outcome.UNKNOWN, reason=self._copy_reason)
+            self._warn(message, self._copy_reason)
         rule.reply(message, parsed, result, self._pair.ports.clock.wall_ns())
 
     def _drop(self, held: _Held, reason: str) -> None:

@@ -25,7 +25,6 @@ KEPT_NS: Final = 30 * NS_PER_S
 # Limit (Commands): Batches of command messages whose receipts a pair keeps for an absent standby.
 # Beyond: The oldest are deleted, so a delayed copy without an id may run again after a failover.
 OVERDUE_MAX: Final = 4096
-_OVERDUE: Final = b"overdue "  # precedes the digests of a receipt that is older than `KEPT_NS`
 _DELAY_NS: Final = 1000 * NS_PER_S  # Linux ends a connection that it has retried for this long
 _PAUSE_NS: Final = 10 * NS_PER_S
 _BACKLOG_NS: Final = 2 * NS_PER_S  # for the messages that were queued during an interruption to arrive
@@ -80,16 +79,6 @@ class Interruptions:
             return False
         return self._updated_ns - max(connection.since_ns, self._interrupted_ns) < _BACKLOG_NS
 
-    def may_still_arrive(self, sent_ns: int) -> bool:
-        """Return whether a message may still be on its way, over a connection that has not broken since."""
-        return self._updated_ns - sent_ns < _DELAY_NS and self.is_connected_since(sent_ns)
-
-    def is_connected_since(self, time_ns: int) -> bool:
-        """Return whether a connection has been unbroken since a time."""
-        return any(
-            number and since_ns + _BACKLOG_NS < time_ns for number, since_ns in self._connections.values()
-        )
-
 
 class Receipts:
     """The recent receipts. Each of the partner's accounts for one local message."""
@@ -100,7 +89,6 @@ class Receipts:
         self._own: Final = RECEIPTS + b"%d/" % pair.spec.member
         self._run: Final = current_environment().random_bytes(8).hex().encode()
         self._serial = 0
-        self._read_ns = 0
         self._dropped: Final[deque[str]] = deque(maxlen=OVERDUE_MAX)  # digests, since the last `read`
         self._seen_ns: dict[bytes, int] = {}  # by key
         self._unused: dict[str, list[int]] = {}  # by digest: when each receipt was first seen
@@ -111,38 +99,27 @@ class Receipts:
         self._unused = {
             digest: recent
             for digest, times in self._unused.items()
-            if (
-                recent := [
-                    seen_ns
-                    for seen_ns in times
-                    if now_ns - seen_ns < KEPT_NS or self._interruptions.may_still_arrive(seen_ns)
-                ]
-            )
+            if (recent := [seen_ns for seen_ns in times if now_ns - seen_ns < _DELAY_NS])
         }
-        needs_overdue = self._interruptions.is_connected_since(self._read_ns)
         for key, item in items.items():
-            is_new = key not in self._seen_ns and not key.startswith(self._own)
-            if is_new and (needs_overdue or not item.value.startswith(_OVERDUE)):
-                for digest in item.value.removeprefix(_OVERDUE).decode().split():
+            if key not in self._seen_ns and not key.startswith(self._own):
+                for digest in item.value.decode().split():
                     self._unused.setdefault(digest, []).append(now_ns)
         while self._dropped:
             self.use(self._dropped.pop())
-        self._read_ns = now_ns
         self._seen_ns = {key: self._seen_ns.get(key, now_ns) for key in items}
 
     def note_dropped(self, digest: str) -> None:
         """Let a discarded message use up its receipt, if that appears at the end of an isolation."""
         self._dropped.append(digest)
 
-    def use(self, digest: str) -> bool:
-        """Use up the partner's newest receipt for a message, and return whether there was one.
+    def use(self, digest: str) -> int | None:
+        """Use up the partner's newest receipt for a message. Return when it was first seen, or None.
 
-        Older ones are for messages that this gateway has missed, and must expire.
+        Older ones are for messages that this gateway has missed. A broker may still deliver those, even on
+        a new connection, so their receipts stay for `_DELAY_NS`.
         """
-        if not (times := self._unused.get(digest)):
-            return False
-        times.pop()
-        return True
+        return times.pop() if (times := self._unused.get(digest)) else None
 
     async def commit(self, digests: Sequence[str]) -> None:
         """Take messages. A retry replaces the failed attempt. Raises the errors of `PairRole.commit`."""
@@ -158,16 +135,15 @@ class Receipts:
         """Delete the expired receipts, unless the partner may lack them. Raises `StoreUnavailableError`."""
         now_ns, store = self._pair.ports.clock.monotonic_ns(), self._pair.store
         expired = [
-            (item.created, key, item.value, now_ns - seen_ns)
+            (item.created, key, now_ns - seen_ns)
             for key, seen_ns in self._seen_ns.items()
             if now_ns - seen_ns >= KEPT_NS and (item := store.get(key)) is not None
         ]
         limit = 0 if self._interruptions.is_partner_informed else OVERDUE_MAX
-        deletions = []
-        for index, (_, key, value, age_ns) in enumerate(sorted(expired, reverse=True)):
-            if index >= limit or age_ns >= _DELAY_NS:
-                deletions.append(Delete(key))
-            elif not value.startswith(_OVERDUE):
-                await store.commit([Put(key, _OVERDUE + value)])  # singly, because it may be large
+        deletions = [
+            Delete(key)
+            for index, (_, key, age_ns) in enumerate(sorted(expired, reverse=True))
+            if index >= limit or age_ns >= _DELAY_NS
+        ]
         for start in range(0, len(deletions), BATCH):
             await store.commit(deletions[start : start + BATCH])
